@@ -27,8 +27,10 @@ def _finder(fields: Iterable[Field], unused: str = "") -> Finder:
     known = plain | {name.encode() for name in plain}
 
     def find(record: Any) -> list[str]:
+        if not isinstance(record, dict) or known.issuperset(record):
+            return []
         found: list[str] = []
-        for key in record.keys() - known if isinstance(record, dict) else ():
+        for key in record.keys() - known:
             if not (value := record[key]):
                 continue
             if (name := as_json(key)) in inner:
