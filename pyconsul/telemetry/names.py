@@ -576,7 +576,10 @@ COORDINATE_REJECTED = _of_pool(
     "round-trip time.",
 )
 GOSSIP_ROUND = _of_pool(
-    "memberlist.gossip", SAMPLE, "How long this agent takes to send one round of gossip, in milliseconds."
+    "memberlist.gossip",
+    SAMPLE,
+    "How long this agent takes to send one round of gossip, in milliseconds. With nothing to send, it counts a round "
+    "only every 10 s.",
 )
 PROBE = _of_pool(
     "memberlist.probeNode",
