@@ -25,14 +25,13 @@ def scheduled(agent: PeerProcess) -> tuple[float, int, int]:
     return time.monotonic(), sum(int(each[0]) for each in threads), sum(int(each[2]) for each in threads)
 
 
-def start_agents(single: Peer, cluster: Peer, stack: ExitStack) -> dict[str, PeerProcess]:
-    """Returns them by role."""
+def start_agents(single: Peer, cluster: Peer, stack: ExitStack, engines: list[RestingEngine]) -> dict[str, PeerProcess]:
+    """Returns them by role, and adds the servers' engines to ``engines``."""
     (alone,) = stack.enter_context(single.running(1))
     servers = stack.enter_context(cluster.running(3))
     assert isinstance(cluster, Pyconsul)
     client = stack.enter_context(cluster.client_agent())
-    for server in (alone, *servers):
-        stack.enter_context(RestingEngine(server).running())
+    engines += (stack.enter_context(RestingEngine(server).running()) for server in (alone, *servers))
     leader, follower = cluster.leader_and_follower()
     return {"single server": alone, "leader of three": leader, "follower": follower, "client agent": client}
 
@@ -48,12 +47,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace, results: Results) -> None:
     makers = {name: make for name, make in peer_makers(arguments.peer).items() if name != "etcd"}
     table, agents = results.table("idle"), {}
+    engines: list[RestingEngine] = []
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         for place, (name, make) in enumerate(makers.items()):
             single, cluster = make(Path(folder, name, "single")), make(Path(folder, name, "cluster"))
             single.skip_addresses(place * AGENTS)
             cluster.skip_addresses(place * AGENTS + 1)
-            agents |= {(role, name): agent for role, agent in start_agents(single, cluster, stack).items()}
+            agents |= {(role, name): agent for role, agent in start_agents(single, cluster, stack, engines).items()}
         time.sleep(arguments.settle)
         for _ in range(arguments.rounds):
             before = list(map(scheduled, agents.values()))
@@ -63,3 +63,5 @@ def run(arguments: argparse.Namespace, results: Results) -> None:
                 table.add(f"{role}: share of a core", name, cpu_ns / 1e7 / seconds, "%")
                 table.add(f"{role}: wake-ups", name, wake_ups / seconds, "/s")
                 table.add(f"{role}: memory", name, agent.rss_bytes() / MIB, "MiB")
+        for engine in engines:
+            engine.check()

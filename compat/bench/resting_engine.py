@@ -4,7 +4,7 @@ import contextlib
 import http.client
 import threading
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 
 from compat.bench.peers import PeerProcess
@@ -22,10 +22,11 @@ class RestingEngine:
         self._agent = agent
         self._key = f"/v1/kv/docker/nodes/{agent.address}:2375"
         self._stopped = threading.Event()
+        self._threads: list[Future[None]] = []
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        """Sends the requests in threads. At the end, it kills the agent, and raises if one of them had failed."""
+    def running(self) -> Iterator[RestingEngine]:
+        """Sends the requests in threads. At the end, it kills the agent."""
         agent = self._agent
         session = agent.call("PUT", "/v1/session/create", {"TTL": "30s", "Behavior": "delete"})["ID"]
         agent.call("PUT", f"{self._key}?acquire={session}&{FLAGS}")
@@ -34,14 +35,17 @@ class RestingEngine:
             agent.call("PUT", f"{count}?{FLAGS}", {"Count": 1})
         watched = [f"/v1/kv/docker/nodes?recurse=&{WAIT}", f"{self._key}?consistent=", *(f"{c}?{WAIT}" for c in counts)]
         with ThreadPoolExecutor(len(watched) + 1) as pool:
-            threads = [pool.submit(self._beat, session), *(pool.submit(self._watch, path) for path in watched)]
+            self._threads = [pool.submit(self._beat, session), *(pool.submit(self._watch, path) for path in watched)]
             try:
-                yield
+                yield self
             finally:
-                ended = [thread for thread in threads if thread.done()]
                 self._stopped.set()
                 agent.kill()  # Nothing else ends a blocking query at once.
-            for thread in ended:
+
+    def check(self) -> None:
+        """Raises the error of a request that has failed. Call it before any server of the cluster is stopped."""
+        for thread in self._threads:
+            if thread.done():
                 thread.result()
 
     def _beat(self, session: str) -> None:
