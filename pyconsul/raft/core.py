@@ -84,7 +84,9 @@ class Raft(RaftState):
         """Returns in how many ticks the next heartbeat or election is due. Until then, ticks may be run in a batch."""
         if self.role is not LEADER:
             return max(1, self.election_timeout - self.election_elapsed)
-        return self.config.heartbeat_ticks - self.heartbeat_elapsed if self.peers else self.config.election_ticks
+        if not self.peers:
+            return self.config.election_ticks
+        return max(1, self.config.heartbeat_ticks - self.heartbeat_elapsed)
 
     def _tick_leader(self) -> None:
         if not self.peers and self.transfer is None:

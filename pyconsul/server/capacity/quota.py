@@ -76,8 +76,8 @@ class Quota:
         self._config = config
         self._raft = raft
         self._disks = disks
-        # Writes pass unchecked until ``Log.bytes_added`` plus the queued bytes reach this value. It is 0 if, at the
-        # last tick, this server was not the leader or a restore was in progress.
+        # Writes pass unchecked until ``Log.bytes_added`` plus the queued bytes reach this value. It is 0 during a
+        # restore, and from each ``tick`` until the leader's next write.
         self._unchecked_to = 0.0
         self._is_outdated = True
         # The largest disk sizes of instances and of tokens. Both are set when the leader finds the state at the disks'

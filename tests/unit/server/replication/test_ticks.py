@@ -39,6 +39,15 @@ def test_the_ticks_that_fall_due_while_the_timer_is_late_count_as_missed(cluster
     assert driver.taken == [(1, 6), (1, 0)]
 
 
+def test_one_due_tick_is_in_time_even_if_the_timer_was_set_for_the_past(cluster: ReplicaSet) -> None:
+    """The driver accounts for missed ticks only together with one that it runs, and the lease must lose none."""
+    driver = Driver(cluster)
+    driver.ticks.start()
+    driver.ticks.wake_after(1, latest=0.0)
+    cluster.block(3 * TICK)
+    assert driver.ticks.take() == (1, 2)
+
+
 def test_a_timer_that_fires_a_millisecond_early_finds_its_tick_due(cluster: ReplicaSet) -> None:
     driver = Driver(cluster)
     driver.server.process.loop.late_seconds = -0.001
