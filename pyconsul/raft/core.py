@@ -80,7 +80,17 @@ class Raft(RaftState):
             elif not self.keeps_leader:
                 self.set_leader("")
 
+    def ticks_until_timeout(self) -> int:
+        """Returns in how many ticks the next heartbeat or election is due. Until then, ticks may be run in a batch."""
+        if self.role is not LEADER:
+            return max(1, self.election_timeout - self.election_elapsed)
+        if not self.peers:
+            return self.config.election_ticks
+        return max(1, self.config.heartbeat_ticks - self.heartbeat_elapsed)
+
     def _tick_leader(self) -> None:
+        if not self.peers and self.transfer is None:
+            return
         if self.config.check_quorum and not self._quorum_active():
             self.become_follower(self.term, "")
             return
@@ -246,12 +256,12 @@ class Raft(RaftState):
         """
         on_read.ask(self, context, lease)
 
-    def answer_leased_reads(self) -> None:
+    def answer_leased_reads(self, due_ticks: int = 0) -> None:
         """Answers the pending reads for which the leader's lease is enough, if the lease is valid.
 
-        Call this only if no tick is overdue, and before ``ready``, which starts a heartbeat round for remaining reads.
+        Call this before ``ready``, which starts a heartbeat round for remaining reads. See ``has_lease`` for the ticks.
         """
-        on_read.answer_leased(self)
+        on_read.answer_leased(self, due_ticks)
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Writes the first entry of a new cluster. Several servers may do this if they use the same configuration.
