@@ -26,7 +26,7 @@ WITHOUT_LINKS = (
 SEES_A_PART = """
     key_prefix "app/" { policy = "write" }  key_prefix "app/secret" { policy = "deny" }
     key_prefix "docker/nodes/" { policy = "read" }  key "docker/" { policy = "read" }
-    service "web" { policy = "write" }  node "outside" { policy = "read" }  operator = "read"
+    service "web" { policy = "write" intentions = "write" }  node "outside" { policy = "read" }  operator = "read"
 """
 SEES_ALL_BUT_A_PART = """
     key_prefix "" { policy = "read" }  key_prefix "secret/" { policy = "deny" }

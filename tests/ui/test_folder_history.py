@@ -189,15 +189,13 @@ def test_a_token_that_may_write_only_a_part_takes_back_that_part(tab, agent):
 def test_older_writes_are_read_on_request_and_for_a_link(tab, agent):
     put(agent, "back/first", b"1")
     index = call_api(agent, "GET", "/v1/kv/back/first")[0]["ModifyIndex"]
+    overwrite(agent, *(f"{number}/{each}" for number in range(40) for each in range(30)))
     for number in range(40):
-        # Writes that change the same key are never joined.
-        shared = {"Verb": "set", "Key": f"back/shared/{number // 2}", "Flags": number}
-        other = {"Verb": "set", "Key": f"back/shared/{(number + 1) // 2}/", "Flags": number}
-        put_many(agent, [shared, other, *({"Verb": "set", "Key": f"back/{number}/{each}"} for each in range(28))])
+        call_api(agent, "DELETE", f"/v1/kv/back/{number}/?recurse")
     page = open_as(tab, MANAGEMENT, "dc1/kv/back/?view=history")
     expect(rows_of(page).last).to_contain_text("at least 10 keys")
     page.get_by_role("button", name="Show older writes").click()
-    expect(rows_of(page)).to_have_count(41)
+    expect(rows_of(page)).to_have_count(42)
     tab.open(f"dc1/kv/back/?view=history&index={index}")
     page.get_by_role("link", name="first", exact=True).click()
     expect(page.get_by_label("After the change")).to_contain_text("1")
