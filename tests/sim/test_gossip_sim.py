@@ -53,8 +53,8 @@ def test_no_member_is_suspected_on_a_network_without_packet_loss(size: int) -> N
         assert cluster.all_know_all()
 
 
-@pytest.mark.gate
-@pytest.mark.parametrize(("size", "loss"), [(3, 0.05), (30, 0.05), (3, 0.2), (30, 0.2)])
+@pytest.mark.parametrize("loss", [0.05, 0.2])
+@pytest.mark.parametrize("size", [pytest.param(3, marks=pytest.mark.gate), pytest.param(30, marks=pytest.mark.slow)])
 def test_packet_loss_makes_no_live_member_count_as_dead_for_long(size: int, loss: float) -> None:
     """A member may be suspected for a moment, even be declared dead; it refutes before long."""
     cluster = formed(size, seed=first_seed() + 200 + size, loss=loss)

@@ -315,7 +315,6 @@ def test_a_minority_server_that_was_left_out_of_peers_json_rejoins_the_recovered
     play(scenario)
 
 
-@pytest.mark.gate
 def test_peers_json_recovery_of_a_server_removed_from_raft_stops_no_server_and_makes_all_servers_warn() -> None:
     async def scenario(cluster) -> None:
         removed, *others = cluster.servers
@@ -335,10 +334,7 @@ def test_peers_json_recovery_of_a_server_removed_from_raft_stops_no_server_and_m
     play(scenario, cleans_up=True)
 
 
-@pytest.mark.parametrize(
-    ("of_leader", "has_same_name"),
-    [pytest.param(True, False, marks=pytest.mark.gate), (True, True), (False, False), (False, True)],
-)
+@pytest.mark.parametrize(("of_leader", "has_same_name"), [(True, False), (True, True), (False, False), (False, True)])
 def test_peers_json_recovery_of_a_cloned_server_stops_no_server_even_after_the_original_has_died(
     of_leader, has_same_name
 ) -> None:

@@ -161,6 +161,7 @@ def test_what_cannot_come_back_is_named_before_and_after(tab, agent):
     assert agent.kv_get("back/small") == b"1"
 
 
+@pytest.mark.gate
 def test_a_key_that_changes_after_the_preview_stops_the_undo_and_is_in_the_next_preview(tab, agent):
     overwrite(agent, "a", "b")
     page = open_as(tab, MANAGEMENT, "dc1/kv/back/?view=history")

@@ -66,7 +66,7 @@ def edit_key(tab: Any, agent: AgentProcess, name: str) -> Any:
     return page
 
 
-@pytest.mark.parametrize("answer", ["Leave", "Stay"])
+@pytest.mark.parametrize("answer", [pytest.param("Leave", marks=pytest.mark.gate), "Stay"])
 def test_a_save_waits_for_the_answer_to_the_question_whether_to_leave(tab, agent, name, answer):
     page, policy = edit_policy(tab, agent, name)
     held = press_and_hold(page, "Save", is_fresh_read)
