@@ -68,7 +68,7 @@ def an_agent_blames_the_server_for_its_own_link(patch: Patch) -> None:
 
 @BUGS.expecting("have no vote")
 def a_slow_server_is_not_promoted(patch: Patch) -> None:
-    patch.setattr(own_health, "HEARTBEAT_TICKS", 1)  # so that crowded hosts count as starved
+    patch.setattr(own_health, "HEARTBEAT_TICKS", 0)  # so that crowded hosts count as starved
     patch.setattr(autopilot, "SLOWNESS", ())
 
 
