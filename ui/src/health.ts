@@ -115,7 +115,7 @@ export interface Catalog {
 }
 
 export function nodeOf(row: NodeRow, services: ServiceRow[], checks: CheckRow[]): CatalogNode {
-  const byInstance = groupBy(checks, ({ ServiceID }) => ServiceID.toLowerCase());
+  const byInstance = Map.groupBy(checks, ({ ServiceID }) => ServiceID.toLowerCase());
   const own = byInstance.get("") ?? [];
   const node: CatalogNode = { ...row, checks: own, ...healthOf(own), instances: [] };
   node.instances = services.map((service) => {
@@ -167,13 +167,4 @@ export function healthOfService({ instances, proxies }: CatalogService): Health 
   const [own, ofProxies] = counts.map(stateOfTally);
   const state = ofProxies === "maintenance" && own !== "empty" ? own : worse(own, ofProxies);
   return { state, states: STATES.filter((each) => counts.some((of) => of[each] > 0) && !(each === "passing" && isFailing(state))) };
-}
-
-export function groupBy<T>(things: T[], keyOf: (thing: T) => string): Map<string, T[]> {
-  const groups = new Map<string, T[]>();
-  for (const thing of things) {
-    const key = keyOf(thing);
-    if (!groups.get(key)?.push(thing)) groups.set(key, [thing]);
-  }
-  return groups;
 }

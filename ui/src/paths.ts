@@ -76,6 +76,11 @@ export function folderPath(dc: string, prefix: string): string {
   return `${start}/${encodePath(prefix)}`;
 }
 
+/** The history of the key or folder at this path; with `index`, one of its changes is open. */
+export function historyOf(path: string, index?: number): string {
+  return `${path}${path.includes("?") ? "&" : "?"}view=history${index === undefined ? "" : `&index=${index}`}`;
+}
+
 /** Where a key is created, with the name that the field begins with. */
 export function createPath(dc: string, prefix: string, name = ""): string {
   const start = `${encodeURIComponent(dc)}/kv`;

@@ -5,7 +5,7 @@ import { historyBelow, seesAll, thatYouMaySee } from "../coverage";
 import { useSubject } from "../dialog";
 import { formatNumber, plural } from "../format";
 import { CHANGES_MAX, type Change, useFolderPast, whenByWhom } from "../history";
-import { folderPath } from "../paths";
+import { folderPath, historyOf } from "../paths";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { Badge, Button, Link, Notice } from "../ui";
@@ -21,8 +21,7 @@ const isSingly = () => location_.value.query.get("singly") === "1";
 
 /** The history of a folder; with `index`, one of its writes. */
 export function folderHistoryPath(dc: string, prefix: string, index?: number): string {
-  const path = folderPath(dc, prefix);
-  return `${path}${path.includes("?") ? "&" : "?"}view=history${isSingly() ? "&singly=1" : ""}${index ? `&index=${index}` : ""}`;
+  return historyOf(folderPath(dc, prefix), index) + (isSingly() ? "&singly=1" : "");
 }
 
 /** As "2 changed, 1 created". */

@@ -12,7 +12,7 @@ import { type Change, KEPT_BYTES_MAX, type Past, type Version, covers, historyKe
 import { restoring, startJob } from "../jobs";
 import { formatJson, jsonProblem } from "../json";
 import { type Content, type RawEntry, isSame } from "../kv";
-import { keyPath } from "../paths";
+import { historyOf, keyPath } from "../paths";
 import { location_ } from "../router";
 import { type Column, DataTable } from "../table";
 import { toast } from "../toasts";
@@ -25,8 +25,7 @@ const WAYS: Record<string, string> = { txn: "transaction", undo: "undo", session
 
 /** The history of a key, with one of its changes open. */
 export function historyPath(dc: string, key: string, index?: number): string {
-  const path = keyPath(dc, key);
-  return `${path}${path.includes("?") ? "&" : "?"}view=history${index === undefined ? "" : `&index=${index}`}`;
+  return historyOf(keyPath(dc, key), index);
 }
 
 export function whatChanged({ Before, After }: Change): string {

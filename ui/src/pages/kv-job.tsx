@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { FormDialog } from "../dialog";
 import { formatNumber, plural } from "../format";
 import { type Job, jobs } from "../jobs";
-import { type Failed, type Step, keyOf, lostBy } from "../steps";
+import { type Step, keyOf, lostBy } from "../steps";
 import { Notice } from "../ui";
 import { KeyChanges, KeyNames } from "./kv-diff";
 import { Unkept } from "./kv-unkept";
@@ -47,10 +47,10 @@ function JobDialog({ job }: { job: Job }): JSX.Element {
               {withChanged && <Unkept lost={lostBy(changed.map(({ renewed }) => renewed))} forgets={!!job.plan.finalWork} />}
             </>
           )}
-          {[...byReason(failed)].map(([why, steps]) => (
+          {[...Map.groupBy(failed.filter((each) => each.kind !== "changed"), ({ why }) => why)].map(([why, group]) => (
             <div key={why}>
               <Notice level="bad" title={why} />
-              <KeyNames label={why} names={steps.map(nameOf)} />
+              <KeyNames label={why} names={group.map(({ step }) => nameOf(step))} />
             </div>
           ))}
         </>
@@ -60,13 +60,3 @@ function JobDialog({ job }: { job: Job }): JSX.Element {
 }
 
 const nameOf = (step: Step) => (step.source && step.target ? `${keyOf(step)} → ${step.target.Key}` : keyOf(step));
-
-function byReason(failed: Failed[]): Map<string, Step[]> {
-  const groups = new Map<string, Step[]>();
-  for (const each of failed) {
-    if (each.kind === "changed") continue;
-    if (!groups.has(each.why)) groups.set(each.why, []);
-    groups.get(each.why)?.push(each.step);
-  }
-  return groups;
-}

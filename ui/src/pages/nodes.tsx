@@ -8,7 +8,7 @@ import { NODES, SERVICES, SESSIONS, type Scope, counted, partsOf, shortCount } f
 import { ListTools, NothingFound, passes, searchText } from "../facets";
 import { META, matcher } from "../filter";
 import { withCount } from "../format";
-import { type CatalogInstance, type CatalogNode, GOSSIP, type Health, STATES, type Tally, compareStates, groupBy, healthOf, isUnreachable, sourceOf, stateOfTally, tally, wordsFor } from "../health";
+import { type CatalogInstance, type CatalogNode, GOSSIP, type Health, STATES, type Tally, compareStates, healthOf, isUnreachable, sourceOf, stateOfTally, tally, wordsFor } from "../health";
 import { type Live, useLive } from "../live";
 import type { LostServer } from "../lost-servers";
 import { ALIVE, FAILED, type Member, REMOVED, isServer, useFates, useMembers, useServers, versionOf } from "../members";
@@ -100,7 +100,7 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean } & Omit<L
   const rows = useMemo(() => {
     const nodes = new Map((catalog?.nodes ?? []).map((node) => [node.Node, node]));
     const memberOf = new Map((members.data.value ?? []).map((member) => [member.Name, member]));
-    const sessionsOf = groupBy(sessions, ({ Node }) => Node);
+    const sessionsOf = Map.groupBy(sessions, ({ Node }) => Node);
     return [...new Set([...nodes.keys(), ...memberOf.keys()])].sort().map((name): Row => {
       const node = nodes.get(name);
       const member = memberOf.get(name) ?? memberByCheck(node);

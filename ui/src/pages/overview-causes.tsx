@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { type Cause, type Place, causesOf, hasSeveralChecks } from "../causes";
 import { formatNumber, plural } from "../format";
-import { type Catalog, GOSSIP, groupBy, reasonOf } from "../health";
+import { type Catalog, GOSSIP, reasonOf } from "../health";
 import { paths } from "../paths";
 import { type Summary, since, timesFinder } from "../status-history";
 import { Link, StatusOf } from "../ui";
@@ -36,7 +36,7 @@ export function Causes({ dc, catalog, summary }: Omit<Props, "timesOf"> & { summ
 }
 
 function lines(props: Props, causes: Cause[]): JSX.Element[] {
-  return [...groupBy(causes, ({ state, service }) => `${state} ${service}`)].flatMap(([key, ofService]) => {
+  return [...Map.groupBy(causes, ({ state, service }) => `${state} ${service}`)].flatMap(([key, ofService]) => {
     const rest = ofService.length > CAUSES_MAX ? ofService.slice(CAUSES_MAX - 1) : [];
     const shown = ofService.slice(0, ofService.length - rest.length).map((cause) => <Line key={cause.key} {...props} cause={cause} />);
     if (rest.length === 0) return shown;
