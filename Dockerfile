@@ -1,4 +1,4 @@
-# The image that `python3 dev.py image` makes without an engine: docs/reference/container.md.
+# The image that `python3 dev.py image` makes without an engine: docs/operate/image.md.
 #   docker build -t pyconsul .
 #   docker run --rm -p 8500:8500 pyconsul      a server for trying things out
 ARG PYTHON=python:3.15-slim

@@ -1,5 +1,5 @@
 # Three servers on one host: docker compose -f compose.yaml up --wait
-# The web UI is at http://localhost:8500. See docs/use-with/compose.md.
+# The web UI is at http://localhost:8500. See docs/docker/cluster-in-compose.md.
 name: pyconsul
 
 x-server: &server

@@ -131,7 +131,7 @@ spec:
               exec: {command: [sleep, "3"]}
           resources:
             # A busy server with little data needs about 200Mi, or 500Mi if the names of its services are always new.
-            # These levels are calculated: see "Memory" in docs/sizing.md.
+            # These levels are calculated: see "Memory" in docs/operate/sizing.md.
             requests: {cpu: 100m, memory: 256Mi}
             limits: {memory: 1Gi} # 16 times quota_bytes above
           securityContext:

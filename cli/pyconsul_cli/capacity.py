@@ -13,12 +13,12 @@ from pyconsul_cli.progress import format_size
 
 TOP = "/v1/operator/top"
 TOP_SECONDS_MAX = 15.0
-SEE = 'More: "A server runs out of room" in docs/reference/repair.md.'
+SEE = 'More: "A server runs out of room" in docs/operate/runbook.md.'
 MAKE_ROOM = f"Delete data, or give the server more room. {SEE}"
 """The fallback remedy, for a kind of warning that a newer server sends and this version does not know."""
 DELETE_COPY = (
     "That data may have writes which the cluster lacks, and it contains all secrets. Delete it when you are sure not "
-    'to need it. More: "If the lost servers return" in docs/reference/recovery.md.'
+    'to need it. More: "If the lost servers return" in docs/operate/recovery.md.'
 )
 REMEDIES = {
     REFUSAL: "Delete data, or raise limits.quota_bytes or free disk space. Deletes and checks go on, and so do new "

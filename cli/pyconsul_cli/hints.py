@@ -36,7 +36,7 @@ UNKNOWN_CA = "Name the CA that signed the agent's certificate: -ca-file=ca.pem, 
 NO_TOKEN = "You gave no token, so you see and may do only what everybody may (-token, CONSUL_HTTP_TOKEN)."
 LEFT_OUT = "There is more than your token may see."
 NO_SERVER = f"This agent knows no server. Let it join the cluster:\n{INDENT}pyconsul join ADDRESS"
-ACLS_ARE_OFF = 'Access control is off. To switch it on, follow "Enabling ACLs" in docs/reference/access-control.md.'
+ACLS_ARE_OFF = 'Access control is off. To switch it on, follow "Enabling ACLs" in docs/operate/access-control.md.'
 TWO_TOKENS = "The cluster of -from or -to takes its token from -remote-token, and that of -http-addr from -token."
 HISTORY_COMMANDS = ("kv get", "kv history", "kv undo")
 DATACENTERS_MAX = 20

@@ -19,7 +19,7 @@ from pyconsul_cli.hint_tools import TIMEOUT_SECONDS, lookup_client
 MEMBERS, PEERS = "/v1/agent/members", "/v1/operator/raft/configuration"
 RECHECK_SECONDS = 3.0
 """The delay before a second look, since a server that joins or leaves is briefly in gossip but not in Raft."""
-SEPARATE = 'Follow "Separate two clusters" in docs/reference/recovery.md.'
+SEPARATE = 'Follow "Separate two clusters" in docs/operate/recovery.md.'
 LAN_REMEDY = (
     f'{SEPARATE} If a recovery with peers.json has made two clusters out of one, follow "If the lost servers return" '
     "there instead. If there is no other cluster, the leader's log says why it adds no server."

@@ -133,7 +133,7 @@ GROUPS: dict[str, tuple[str, str]] = {
             "Manages access control (ACLs): tokens, policies, roles, auth methods and binding rules. ACLs need "
             "acl { enabled = true } in the configuration of all agents; pyconsul acl bootstrap then creates the first "
             "token. For a new cluster, pyconsul secure writes all of that. In a running one, the order of the steps "
-            "matters: see docs/reference/access-control.md."
+            "matters: see docs/operate/access-control.md."
         ),
     ),
     "acl auth-method": (

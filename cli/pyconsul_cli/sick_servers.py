@@ -15,8 +15,8 @@ from pyconsul_cli.diagnostics import Finding
 from pyconsul_cli.hint_tools import lookup_client
 
 PATH = "/v1/operator/autopilot/health"
-SEE = 'More: "A server is sick" in docs/reference/repair.md.'
-SEE_FAILED = 'More: "A server has failed" in docs/reference/repair.md.'
+SEE = 'More: "A server is sick" in docs/operate/runbook.md.'
+SEE_FAILED = 'More: "A server has failed" in docs/operate/runbook.md.'
 RESTART = (
     "Start it again, or check its network if it runs. Stop no other server meanwhile. If it is gone for good, run "
     f"pyconsul force-leave -prune NODE. {SEE_FAILED}"
@@ -27,7 +27,7 @@ REPLACE = (
 )
 TWO_SERVERS = Finding(
     "The cluster has two servers: if one fails, it has no quorum.",
-    'Add a third, as in "Add a server or a client agent" in docs/reference/operator.md.',
+    'Add a third, as in "Add a server or a client agent" in docs/operate/agents.md.',
 )
 READ_LOG = f"Read its log, and stop no other server meanwhile. {SEE}"
 """The fallback remedy, for a kind of problem that a newer server reports and this version does not know."""
@@ -130,7 +130,7 @@ def _backup_notes(last: Mapping[str, Any] | None) -> Iterator[str]:
     """
     see = (
         "Run pyconsul snapshot save FILE now, and read the snapshot agent's log. "
-        'More: "A backup is overdue" in docs/reference/repair.md.'
+        'More: "A backup is overdue" in docs/operate/runbook.md.'
     )
     if last and not last["Saved"]:
         yield f"The snapshot agent has saved no backup since it was set up at {last['Time']}. {see}"

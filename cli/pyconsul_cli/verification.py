@@ -12,7 +12,7 @@ ASK_ANOTHER = (
     "this agent, or the server that it uses, is out of service, because its state differs from that of the other "
     "servers. Ask one of those, with -http-addr."
 )
-MORE = 'More: "A server differs from the others" in docs/reference/repair.md.'
+MORE = 'More: "A server differs from the others" in docs/operate/runbook.md.'
 REMEDY = f"Remove no other server, and run pyconsul operator raft verify to see whether it is resolved. {MORE}"
 LEADERLESS_REMEDY = f"Start all stopped servers, and remove none: a repair needs a leader. {MORE}"
 

@@ -1,4 +1,4 @@
-"""docs/tutorial/replace-consul.md shows what ``pyconsul migrate`` prints when it moves a cluster of Consul."""
+"""docs/operate/replace-consul.md shows what ``pyconsul migrate`` prints when it moves a cluster of Consul."""
 
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -13,7 +13,7 @@ from tests.support.shown_output import assert_shown
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.storage]  # Consul may have to be built
 
-PAGE = "tutorial/replace-consul.md"
+PAGE = "operate/replace-consul.md"
 TIMES = dict.fromkeys(("0.1 s", "3.4 s", "about 4 s"), "… s")
 SYNCED_SECONDS = 180
 

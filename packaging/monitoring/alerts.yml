@@ -19,7 +19,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No server of {{ $labels.job }} knows a leader. Writes and locks fail."
-          runbook: docs/reference/repair.md#there-is-no-leader
+          runbook: docs/operate/runbook.md#there-is-no-leader
 
       # Autopilot removes a dead server within a minute, and then calls the remaining ones healthy.
       - alert: PyconsulNoFailureTolerance
@@ -29,7 +29,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} loses its quorum if one more server fails."
-          runbook: docs/reference/repair.md#a-server-has-failed
+          runbook: docs/operate/runbook.md#a-server-has-failed
 
       - alert: PyconsulSlowWrites
         expr: |
@@ -38,7 +38,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Writes to {{ $labels.job }} take {{ $value | humanize }} ms on average."
-          runbook: docs/reference/repair.md#writes-are-slow
+          runbook: docs/operate/runbook.md#writes-are-slow
 
       - alert: PyconsulStateDiffers
         expr: max by (job) (consul_raft_verification_differing_servers) > 0
@@ -46,7 +46,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The state of a server of {{ $labels.job }} differs from the others, and was not repaired."
-          runbook: docs/reference/repair.md#a-server-differs-from-the-others
+          runbook: docs/operate/runbook.md#a-server-differs-from-the-others
 
       - alert: PyconsulGrowthRefused
         expr: max by (job) (consul_server_capacity_warning{kind="refusal"}) == 1
@@ -54,7 +54,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has no room for more data, and refuses growth."
-          runbook: docs/reference/repair.md#a-server-runs-out-of-room
+          runbook: docs/operate/runbook.md#a-server-runs-out-of-room
 
       - alert: PyconsulCapacityLow
         expr: consul_server_capacity_warning{kind!="refusal"} == 1
@@ -62,7 +62,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has a capacity warning ({{ $labels.kind }}). Run pyconsul doctor before any restart."
-          runbook: docs/reference/repair.md#a-server-runs-out-of-room
+          runbook: docs/operate/runbook.md#a-server-runs-out-of-room
 
       - alert: PyconsulStateRepaired
         expr: increase(consul_raft_verification_repairs[12h]) > 0
@@ -70,7 +70,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The state of {{ $labels.instance }} differed from the others, and was replaced."
-          runbook: docs/reference/repair.md#a-server-differs-from-the-others
+          runbook: docs/operate/runbook.md#a-server-differs-from-the-others
 
       - alert: PyconsulServerUnhealthy
         expr: max by (job) (consul_autopilot_healthy and consul_server_isLeader == 1) == 0
@@ -78,7 +78,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A server of {{ $labels.job }} does not respond to the leader, lags or is sick."
-          runbook: docs/reference/repair.md#a-server-has-failed
+          runbook: docs/operate/runbook.md#a-server-has-failed
 
       - alert: PyconsulServerSick
         expr: |
@@ -88,7 +88,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The server {{ $labels.instance }} cannot store entries in time, or cannot serve fresh reads."
-          runbook: docs/reference/repair.md#a-server-is-sick
+          runbook: docs/operate/runbook.md#a-server-is-sick
 
       # A rolling restart takes a few elections.
       - alert: PyconsulLeaderFlapping
@@ -97,7 +97,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has changed its leader more than five times in 15 minutes."
-          runbook: docs/reference/repair.md#the-leader-changes-often
+          runbook: docs/operate/runbook.md#the-leader-changes-often
 
       - alert: PyconsulAgentDown
         expr: up{job=~"consul.*"} == 0
@@ -105,7 +105,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot read the metrics of {{ $labels.instance }}."
-          runbook: docs/reference/repair.md#an-agent-cannot-be-scraped
+          runbook: docs/operate/runbook.md#an-agent-cannot-be-scraped
 
       # It needs only one scrape, so it also fires for an agent that crashes soon after each start.
       - alert: PyconsulAgentCrashed
@@ -113,7 +113,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has restarted after a fail-stop, SIGKILL or a power loss."
-          runbook: docs/reference/repair.md#an-agent-has-crashed
+          runbook: docs/operate/runbook.md#an-agent-has-crashed
 
       - alert: PyconsulAgentCannotSync
         expr: consul_agent_sync_failing == 1 and on (job) consul_server_isLeader == 1
@@ -121,7 +121,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot update the catalog, so its dead services may stay passing."
-          runbook: docs/reference/repair.md#an-agent-cannot-sync
+          runbook: docs/operate/runbook.md#an-agent-cannot-sync
 
       - alert: PyconsulOpenFilesNearLimit
         expr: process_open_fds{job=~"consul.*"} / process_max_fds > 0.8
@@ -129,7 +129,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
-          runbook: docs/reference/repair.md#an-agent-runs-out-of-file-descriptors
+          runbook: docs/operate/runbook.md#an-agent-runs-out-of-file-descriptors
 
       # Only pyconsul has the second metric. Consul's client agents also report short-lived certificates that they renew.
       - alert: PyconsulCertificateExpiring
@@ -138,7 +138,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          runbook: docs/reference/repair.md#a-certificate-expires
+          runbook: docs/operate/runbook.md#a-certificate-expires
 
       - alert: PyconsulBackupOverdue
         expr: max by (job) (consul_snapshot_age_seconds) > 26 * 3600
@@ -146,4 +146,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No backup of {{ $labels.job }} has been saved for {{ $value | humanizeDuration }}."
-          runbook: docs/reference/repair.md#a-backup-is-overdue
+          runbook: docs/operate/runbook.md#a-backup-is-overdue

@@ -1,4 +1,4 @@
-"""The client's operations on ACL tokens and policies. docs/reference/access-control.md describes the rules."""
+"""The client's operations on ACL tokens and policies. docs/operate/access-control.md describes the rules."""
 
 from typing import Any, NamedTuple
 

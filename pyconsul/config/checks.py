@@ -34,7 +34,7 @@ VERSIONED_PATH = re.compile(r"/v\d+/")
 DESCRIPTORS_RESERVED = 20
 _DEPLOYMENT_TABLE = "See https://www.consul.io/docs/internals/consensus.html#deployment-table"
 
-TAKE_OVER = "Choose another data_dir, and take the data over with pyconsul migrate: see docs/tutorial/replace-consul.md"
+TAKE_OVER = "Choose another data_dir, and take the data over with pyconsul migrate: see docs/operate/replace-consul.md"
 TAKE_OVER_IN_CONTAINER = """\
 Take the data over by a snapshot. NAME is a server's container:
 1. Start the servers with Consul's image again. When they have a leader:

@@ -75,7 +75,7 @@ def endpoint_of(node: NodeState | Alive) -> Endpoint:
 def server_refusal(name: str) -> str:
     return (
         f"Member '{name}' is a server of Consul, not of pyconsul. The two cannot share a cluster: move with "
-        "pyconsul migrate (see pyconsul migrate -h, or docs/tutorial/replace-consul.md)"
+        "pyconsul migrate (see pyconsul migrate -h, or docs/operate/replace-consul.md)"
     )
 
 

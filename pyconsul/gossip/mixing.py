@@ -36,7 +36,7 @@ RECHECK_PROBES = 10
 """The pause, in probe intervals, between reads of a member list while the pool is mixed, and between relayed claims."""
 LOG_SECONDS = 60.0
 NAMED_MAX, NAMED_CHARACTERS_MAX = 5, 60
-REMEDY = 'To part them, follow "Separate two clusters" in docs/reference/recovery.md'
+REMEDY = 'To part them, follow "Separate two clusters" in docs/operate/recovery.md'
 
 
 class Mixing:

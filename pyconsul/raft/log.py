@@ -35,7 +35,7 @@ def _conflict(leaders: Position, own: Position) -> LogConflictError:
         f"rules out this server's committed entry {own[1]} of term {own[0]}. This happens after a recovery with "
         "peers.json, if the new leader lacked entries of this server. Move the folder raft out of this server's data "
         "directory and start it again: it gets its data from the leader. But if the recovery was a mistake, keep that "
-        "folder, and follow 'Abandon a recovery' in docs/reference/recovery.md"
+        "folder, and follow 'Abandon a recovery' in docs/operate/recovery.md"
     )
 
 

@@ -1,4 +1,4 @@
-"""``raft/peers.json``: recovers a cluster that has permanently lost quorum (docs/reference/recovery.md)."""
+"""``raft/peers.json``: recovers a cluster that has permanently lost quorum (docs/operate/recovery.md)."""
 
 from pathlib import Path
 

@@ -45,5 +45,5 @@ class SupersededFile:
             "start it with retry_join and without -bootstrap or -bootstrap-expect. To go back to the old cluster "
             "instead, stop all servers of the recovered one, and move their raft folders away; then delete "
             f"{self._path} at each old server, and start all servers. First read 'If the lost servers return' in "
-            "docs/reference/recovery.md"
+            "docs/operate/recovery.md"
         )

@@ -56,7 +56,7 @@ def breaking_changes_after(release: Release) -> list[str]:
 
 def older_sections_for(release: Release) -> list[str]:
     """The sections "Coming from" of this release and of all later ones."""
-    page = (ROOT / "docs/reference/older-releases.md").read_text()
+    page = (ROOT / "OLDER_RELEASES.md").read_text()
     sections = dict(each.split("\n", 1) for each in page.replace(" or earlier\n", "\n").split("\n## ")[1:])
     names = [f"the first build of {RELEASES[0].version}", *(each.version for each in RELEASES[1:])]
     return [sections.get(f"Coming from {name}", "") for name in names[RELEASES.index(release) :]]
@@ -85,5 +85,5 @@ def test_each_setting_that_begins_to_take_effect_is_a_listed_breaking_change(rel
     unnamed = sorted(name for name in obeyed if not is_named(name, patterns))
     assert not unnamed, (
         f"an older release ignored {unnamed}. Warn of each in a table with the columns `setting` and `change`, "
-        "in the changelog's breaking changes or in docs/reference/older-releases.md"
+        "in the changelog's breaking changes or in OLDER_RELEASES.md"
     )

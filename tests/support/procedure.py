@@ -1,6 +1,6 @@
 """A section of the manual, whose commands and configuration a test takes from the page.
 
-    with Procedure("reference/tls.md", "Rotate the gossip key", tmp_path, {"NEW_KEY": key}) as page:
+    with Procedure("operate/tls.md", "Rotate the gossip key", tmp_path, {"NEW_KEY": key}) as page:
         page.run("keyring -install", at=server)
 
 At the end of the block, the test must have used each command and each block of configuration in the section.
@@ -27,7 +27,7 @@ SHELL_LANGUAGES = ("", "sh", "console")
 CODE = re.compile(r"^ *```(\w*)[^\n]*\n(.*?)^ *```$|`([^`]+)`|^(\d+)\. |\n\n(?=[^\s\d])", re.MULTILINE | re.DOTALL)
 """A fenced block, a code span, the number of a step, or a paragraph that ends the list of steps."""
 COMMAND_SECONDS_MAX = 180
-USUAL_INTERRUPTIONS = ROOT / "docs/reference/operator.md", "What programs notice"
+USUAL_INTERRUPTIONS = ROOT / "docs/operate/agents.md", "What programs notice"
 """The page and the heading of the section that says what any restart or outage does to programs."""
 
 

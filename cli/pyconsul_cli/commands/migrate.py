@@ -161,7 +161,7 @@ COMMANDS = {
         "you press Enter, and compares both sides. Either side may be Consul. The target's own keys are overwritten "
         "or deleted, after confirmation. Run it again to resume a copy. The other two modes, -snapshot and -agents, "
         "move the whole state. To replace Consul's servers, start a new cluster with the output of -print-config, "
-        "then use -agents: see docs/tutorial/replace-consul.md.",
+        "then use -agents: see docs/operate/replace-consul.md.",
         examples=(
             "migrate -from=http://old:8500 -agents -check",
             "migrate -to=http://old:8500 -remote-token-file=old.token",

@@ -197,7 +197,7 @@ COMMANDS = {
         ),
         about="Shows the servers' load: CPU time, requests, errors, bytes and open watches, by client, token, route, "
         "and key prefix or service. It also shows what uses the servers' memory, and which key prefixes grow. It "
-        "needs operator:read, and works without a leader. See docs/reference/top.md.\n\n"
+        "needs operator:read, and works without a leader. See docs/operate/top.md.\n\n"
         "On a terminal, it refreshes until Ctrl-C. With -duration, with -format=json or in a pipe, it prints one "
         "report, and exits with 2 if a server could not be measured.",
         examples=("top", "top -by=client -sort=errors", "top -prefix=jobs/", "top -format=json -duration=3s"),

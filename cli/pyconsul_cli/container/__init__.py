@@ -1,4 +1,4 @@
-"""The programs that only the container image has (docs/reference/container.md)."""
+"""The programs that only the container image has (docs/operate/image.md)."""
 
 IN_MEMORY = "/dev/shm"
 """An in-memory directory that is writable even if the container's root file system is read-only."""

@@ -65,7 +65,7 @@ STATUS = "var/lib/dpkg/status.d"
 REMEDY = (
     "This is pyconsul's image, which has no package manager. COPY the programs into it, or build on Debian, use "
     "apt-get, and COPY /usr/lib/pyconsul, /usr/bin/pyconsul and /usr/bin/consul from this image. A Dockerfile that "
-    'also keeps the entry point is in docs/reference/container.md, "Building on the image".'
+    'also keeps the entry point is in docs/operate/image.md, "Building on the image".'
 )
 WITHOUT_EFFECT = {
     "update": "this image has no package index, so nothing was updated",

@@ -21,7 +21,7 @@ from tests.support.shown_output import assert_shown, commands_with_output
 
 pytestmark = pytest.mark.slow
 
-PAGE = ROOT / "docs/tutorial/container-services.md"
+PAGE = ROOT / "docs/docker/container-services.md"
 ANSWERS = "/run/answers"
 """Stands for the page's file in /tmp, which the simulated hosts share with the real machine."""
 LOADER = Path("/lib64/ld-linux-x86-64.so.2")

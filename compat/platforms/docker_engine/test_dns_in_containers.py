@@ -1,4 +1,4 @@
-"""Containers resolve ``web.service.consul``: by the plugin alone, or as docs/use-with/dns-in-containers.md says."""
+"""Containers resolve ``web.service.consul``: by the plugin alone, or as docs/docker/dns-in-containers.md says."""
 
 import json
 import re
@@ -33,7 +33,7 @@ WITHOUT_SYSTEMD = 'mkdir -p /run/bin; ln -sf /bin/true /run/bin/systemctl; expor
 
 
 def page(heading: str) -> Procedure:
-    return Procedure("use-with/dns-in-containers.md", heading, Path(), PLACEHOLDERS)
+    return Procedure("docker/dns-in-containers.md", heading, Path(), PLACEHOLDERS)
 
 
 def shell(engine: Engine, script: str) -> str:

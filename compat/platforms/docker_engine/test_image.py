@@ -101,7 +101,7 @@ def build(engine: Engine, folder: Path, dockerfile: str) -> None:
 
 def from_the_manual(heading: str) -> str:
     """The first Dockerfile below that heading."""
-    section = (ROOT / "docs/reference/container.md").read_text().split(f"# {heading}\n")[1]
+    section = (ROOT / "docs/operate/image.md").read_text().split(f"# {heading}\n")[1]
     return section.split("```dockerfile\n")[1].split("```")[0]
 
 

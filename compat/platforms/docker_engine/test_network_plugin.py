@@ -217,7 +217,7 @@ def test_three_hosts_share_plugin_networks_through_restarts_and_loss_of_quorum_l
 ) -> None:
     """With the engine of Debian 12."""
     share_a_network(hosts)
-    compare_shown_outputs("tutorial/docker-hosts.md", [host.engine for host in hosts], "10.77.0.2")
+    compare_shown_outputs("docker/shared-networks.md", [host.engine for host in hosts], "10.77.0.2")
     use_other_names(hosts)
     make_equal_names(hosts)
     move_an_address(hosts)

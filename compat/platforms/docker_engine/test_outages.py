@@ -61,7 +61,7 @@ def test_without_its_agent_a_crashed_container_restarts_and_status_has_one_comma
 def test_the_manuals_commands_replace_a_host_that_is_also_a_server(hosts, is_dead, tmp_path):
     """There are only three machines, so the old host goes before the new one comes."""
     first, _, replaced = hosts
-    page = (ROOT / "docs/reference/docker-network.md").read_text().partition("## Replacing a host")[2]
+    page = (ROOT / "docs/docker/plugin.md").read_text().partition("## Replacing a host")[2]
     commands = {
         name: re.findall(rf"^ +{name}\$ pyconsul (.*)$", page, re.MULTILINE)
         for name in ("docker1", "docker3", "docker4")

@@ -72,7 +72,7 @@ def test_three_docker_hosts_share_a_network_through_the_loss_of_the_leader_and_a
 ) -> None:
     register(engines, tmp_path / "image.tar")
     share_a_network(engines)
-    compare_shown_outputs("tutorial/docker-cluster-store.md", engines, "10.0.0.2")
+    compare_shown_outputs("docker/cluster-store.md", engines, "10.0.0.2")
     lose_the_leader(engines)
     tidy_up(lose_a_host(engines))
 

@@ -22,7 +22,7 @@ from tests.support import netns
 from tests.support.packages import built
 from tests.support.procedure import Procedure
 
-PAGE = "reference/systemd.md"
+PAGE = "operate/systemd.md"
 FIRST_STEPS = "An agent as a systemd service"
 SHIFT = 1 << 24
 """A host's root has this ID on the machine."""

@@ -67,7 +67,7 @@ def test_three_servers_set_up_as_documented_have_valid_configs_and_keep_data_aft
                 install_one_file(host)
             host.write("/etc/pyconsul.d/ssh.hcl", 'check { name = "unit" os_service = "ssh.service" interval = "1s" }')
             follow(host, page, "mkdir", "echo", "daemon-reload", "enable")
-            follow(host, Procedure("reference/upgrading.md", "Steps", NOWHERE), "validate")
+            follow(host, Procedure("operate/upgrading.md", "Steps", NOWHERE), "validate")
         hosts[0].wait_for("pyconsul kv put kept 1")
         hosts[0].wait_for(IS_HEALTHY)
         reboot_all(hosts)
@@ -85,7 +85,7 @@ def test_secured_cluster_keeps_serving_its_data_after_certificate_renewal_and_a_
         for host in hosts:
             host.install(built("deb"))
         before = [host.run(modes) for host in hosts]
-        page = Procedure("tutorial/secured.md", "Create the cluster", NOWHERE)
+        page = Procedure("operate/secured.md", "Create the cluster", NOWHERE)
         printed = admin.run(page.command("pyconsul secure"))
         admin.run("chmod -R go= secured")
         admin.run("\n".join(code.text for code in code_in(page.text) if code.text.startswith(("scp ", "ssh "))))
@@ -99,7 +99,7 @@ def test_secured_cluster_keeps_serving_its_data_after_certificate_renewal_and_a_
         token = admin.run("cat secured/operator.token")
         for host in hosts:
             host.run("systemctl reload pyconsul")
-            follow(host, Procedure("reference/upgrading.md", "Steps", NOWHERE), "validate")
+            follow(host, Procedure("operate/upgrading.md", "Steps", NOWHERE), "validate")
         reboot_all(hosts)
         for host in hosts:
             host.wait_for(f"CONSUL_HTTP_TOKEN={token} bash -lc 'pyconsul kv get kept' | grep -x 1")
@@ -180,7 +180,7 @@ def test_logged_chown_command_repairs_the_data_dir_after_the_agent_ran_as_root(s
 
 
 def test_documented_steps_let_the_service_read_its_tls_key_and_create_its_log_and_socket() -> None:
-    tls, service = Procedure("reference/tls.md", "HTTPS", NOWHERE), Procedure(PAGE, FIRST_STEPS, NOWHERE)
+    tls, service = Procedure("operate/tls.md", "HTTPS", NOWHERE), Procedure(PAGE, FIRST_STEPS, NOWHERE)
     with booted_hosts("bookworm") as [host]:
         host.install(built("deb"))
         host.run(f"mkdir /etc/consul; cd /etc/consul; {tls.command('ca create')}; {tls.command('create -server')}")

@@ -81,7 +81,7 @@ def test_single_file_install_keeps_its_data_when_the_system_user_is_added_later(
         host.run("pyconsul systemd >/etc/systemd/system/pyconsul.service")
         host.serve(CHECK)
         identity = host.run(IDENTITY)
-        steps = Procedure("reference/upgrading.md", "Steps", Path())
+        steps = Procedure("operate/upgrading.md", "Steps", Path())
         host.write("/etc/pyconsul.d/data.hcl", steps.span("data_dir"))
         host.run(steps.command("validate"))
         page = Procedure("reference/older-releases.md", "Coming from 0.5.0 or earlier", Path())

@@ -1,4 +1,4 @@
-"""``/v1/operator/keyring``: manages the gossip encryption keys of all members. See docs/reference/tls.md."""
+"""``/v1/operator/keyring``: manages the gossip encryption keys of all members. See docs/operate/tls.md."""
 
 import re
 from collections.abc import Sequence

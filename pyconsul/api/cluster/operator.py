@@ -1,4 +1,4 @@
-"""Serves the Raft and autopilot endpoints below ``/v1/operator/``. See docs/reference/operator.md."""
+"""Serves the Raft and autopilot endpoints below ``/v1/operator/``. See docs/operate/agents.md."""
 
 import asyncio
 from typing import Any

@@ -1,4 +1,4 @@
 """Serves ``/v1/operator/top``, which shows the clients that cause load on the servers, and what uses their memory.
 
-See docs/reference/top.md.
+See docs/operate/top.md.
 """

@@ -14,12 +14,12 @@ from pyconsul.server.tags import ServerInfo
 SERVER_PORT = 8300
 RECOVER = (
     "recover the quorum with raft/peers.json, as raft/peers.info in the data directory explains "
-    '(more: "When most servers are lost" in docs/reference/repair.md)'
+    '(more: "When most servers are lost" in docs/operate/runbook.md)'
 )
 LOST = f"If they are lost for good, {RECOVER}."
 UNFINISHED_RECOVERY = (
     "This server has started with peers.json, and counts only the servers of that file. If the old cluster has a "
-    'leader again, follow "Abandon a recovery" in docs/reference/recovery.md instead of the advice below.'
+    'leader again, follow "Abandon a recovery" in docs/operate/recovery.md instead of the advice below.'
 )
 NOT_JOINED = "If they are running, run pyconsul join here with the address of one. "
 FORMER_ID = (
@@ -88,7 +88,7 @@ def explain(
             + note,
             "If they all say this, run pyconsul join here with the address of a server that has a cluster. Only if "
             'no server has data, start them with -bootstrap-expect ("Restore into a new cluster" in '
-            "docs/reference/backups.md). Otherwise, ask one of them for the reason",
+            "docs/operate/backups.md). Otherwise, ask one of them for the reason",
             "pyconsul doctor",
         )
     return Leaderless(

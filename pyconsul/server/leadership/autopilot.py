@@ -3,7 +3,7 @@
 A server is healthy if it is alive in gossip, its last contact with the leader is recent, its last entry is from the
 leader's term, its log is at most ``max_trailing_logs`` entries behind, and it reports no problem (server/health/).
 A new server is promoted after it was healthy, or merely slow, for the stabilization time, or sooner under a new leader
-or with an even number of voters (docs/reference/operator.md, "Autopilot").
+or with an even number of voters (docs/operate/agents.md, "Autopilot").
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -24,7 +24,7 @@ LOG_SECONDS = 60.0
 TWO_CLUSTERS = "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer."
 OTHER_CLUSTER = (
     "A server of another cluster has joined this one. It is not added to Raft, and while its cluster can elect a "
-    'leader, no new server is. Follow "Separate two clusters" in docs/reference/recovery.md. If it is meant to belong '
+    'leader, no new server is. Follow "Separate two clusters" in docs/operate/recovery.md. If it is meant to belong '
     "to this cluster, move its whole data directory away instead, and start it with retry_join and without -bootstrap"
 )
 CLAIMED = (
@@ -34,11 +34,11 @@ CLAIMED = (
 )
 LEFT_OUT = (
     "A server that was left out of the recovery with peers.json is running. It is not added to Raft, and while its "
-    "cluster can elect a leader, no new server is. Follow 'If the lost servers return' in docs/reference/recovery.md"
+    "cluster can elect a leader, no new server is. Follow 'If the lost servers return' in docs/operate/recovery.md"
 )
 UNFINISHED = (
     "This server's recovery with peers.json has no leader yet, and a server that it left out is running. If that "
-    "server has a leader, follow 'Abandon a recovery' in docs/reference/recovery.md"
+    "server has a leader, follow 'Abandon a recovery' in docs/operate/recovery.md"
 )
 
 

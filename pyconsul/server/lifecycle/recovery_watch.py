@@ -29,7 +29,7 @@ LOG_SECONDS = 60.0
 SPLIT = (
     "Two clusters are running: that of {recovered} was recovered with peers.json, and that of {left_out} was not part "
     "of the recovery. Both accept writes and grant locks, so one of them must be stopped now. Before you stop any "
-    "server, read 'If the lost servers return' in docs/reference/recovery.md. If they never were one cluster, follow "
+    "server, read 'If the lost servers return' in docs/operate/recovery.md. If they never were one cluster, follow "
     "'Separate two clusters' there instead"
 )
 

@@ -289,9 +289,9 @@ def test_each_rule_has_a_fault_that_sets_it_off() -> None:
 
 
 def test_each_rule_names_a_section_of_the_runbook_which_shows_the_critical_ones_in_bold() -> None:
-    runbook = (ROOT / "docs/reference/repair.md").read_text()
+    runbook = (ROOT / "docs/operate/runbook.md").read_text()
     titles = re.findall(r"(?m)^## (.+)", runbook)
-    sections = re.findall(r"runbook: docs/reference/repair.md#(\S+)", RULES)
+    sections = re.findall(r"runbook: docs/operate/runbook.md#(\S+)", RULES)
     assert set(sections) <= {title.lower().replace(" ", "-") for title in titles}
     severities = zip(ALERTS, re.findall(r"severity: (\w+)", RULES), strict=True)
     critical = {alert for alert, severity in severities if severity == "critical"}

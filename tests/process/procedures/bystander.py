@@ -9,7 +9,7 @@ anew, whose check it flips.
         …
 
 At the end of the block, all of that must work, and each interruption must be one that the page names. A section
-that links to "What programs notice" in docs/reference/operator.md also names the interruptions that are listed there.
+that links to "What programs notice" in docs/operate/agents.md also names the interruptions that are listed there.
 """
 
 import http.client

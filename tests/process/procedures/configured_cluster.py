@@ -32,7 +32,7 @@ class ConfiguredCluster(Cluster):
         return Bystander(self.client, page, token, self.agents[0])
 
     def rolling_restart(self, bystander: Bystander) -> None:
-        """As docs/reference/operator.md describes it. The bystander's page must name what each restart interrupts."""
+        """As docs/operate/agents.md describes it. The bystander's page must name what each restart interrupts."""
         for server in [*self.followers(), self.leader()]:
             with bystander.allowing([WRITE], SERVER_RESTART), bystander.allowing(KINDS, OWN_RESTART, at=server):
                 if server is self.leader():

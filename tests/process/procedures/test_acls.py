@@ -1,4 +1,4 @@
-"""The procedures of docs/reference/access-control.md."""
+"""The procedures of docs/operate/access-control.md."""
 
 import re
 import shlex
@@ -25,7 +25,7 @@ from tests.support.procedure import Procedure
 
 pytestmark = pytest.mark.access_control
 
-PAGE = "reference/access-control.md"
+PAGE = "operate/access-control.md"
 RESET_FILE = "acl-bootstrap-reset"
 
 

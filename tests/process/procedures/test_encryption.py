@@ -1,4 +1,4 @@
-"""The procedures of docs/reference/tls.md."""
+"""The procedures of docs/operate/tls.md."""
 
 import itertools
 import re
@@ -15,7 +15,7 @@ from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.access_control, pytest.mark.slow, pytest.mark.timeout(900)]
 
-PAGE = "reference/tls.md"
+PAGE = "operate/tls.md"
 CA = "consul-agent-ca.pem"
 
 

@@ -92,7 +92,7 @@ def test_a_join_of_the_wrong_port_or_pool_is_corrected_and_keys_are_copied_betwe
         assert (lyon.voters(), paris.voters()) == ({"lyon"}, {"paris"})
 
         lyon.kv_put("app/color", b"1")
-        with Procedure("tutorial/several-datacenters.md", "Copy keys", tmp_path, {"127.0.0.2": paris.address}) as page:
+        with Procedure("operate/several-datacenters.md", "Copy keys", tmp_path, {"127.0.0.2": paris.address}) as page:
             page.run("kv export", at=lyon)
             assert paris.kv_get("app/color") == b"1"
             words = [*shlex.split(page.command("migrate"))[1:], f"-http-addr={lyon.http_url}"]

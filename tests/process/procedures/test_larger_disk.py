@@ -35,7 +35,7 @@ def test_a_server_keeps_its_data_and_its_identity_on_a_new_disk(tmp_path: Path) 
             call_api(server, "POST", f"/v1/operator/raft/transfer-leader?id={node_id}")
         client.kv_put("kept", b"1")
         paths = {"/dev/sdb1": f"--bind {disk}", "/mnt": mnt, "/var/lib/private/pyconsul": server.data_dir}
-        page = Procedure("reference/systemd.md", "Move the data to a larger disk", tmp_path, paths)
+        page = Procedure("operate/systemd.md", "Move the data to a larger disk", tmp_path, paths)
 
         def run_on_host(words: str) -> None:
             done = page.shell(f"{shlex.join(enter)} {page.command(words)}")

@@ -23,7 +23,7 @@ from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 
-PAGE = "reference/backups.md"
+PAGE = "operate/backups.md"
 DNS_TOKEN = "22222222-2222-3333-4444-555555555555"
 ACLS = f'acl {{ enabled = true default_policy = "deny" tokens {{ agent = "{MANAGEMENT}" default = "{DNS_TOKEN}" }} }}'
 FIRST_TOKEN = f'-hcl=acl {{ tokens {{ initial_management = "{MANAGEMENT}" }} }}'

@@ -1,4 +1,4 @@
-"""The procedures of docs/tutorial/secured.md, on loopback. Each host's file system is a folder."""
+"""The procedures of docs/operate/secured.md, on loopback. Each host's file system is a folder."""
 
 import json
 import re
@@ -21,7 +21,7 @@ from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.access_control, pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(1500)]
 
-PAGE = "tutorial/secured.md"
+PAGE = "operate/secured.md"
 DOWNTIME = "requests and DNS fail, and locks can be lost"
 
 

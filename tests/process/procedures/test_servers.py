@@ -1,4 +1,4 @@
-"""Replacing, removing, renaming and moving servers, as docs/reference/operator.md describes them."""
+"""Replacing, removing, renaming and moving servers, as docs/operate/agents.md describes them."""
 
 import re
 import shlex
@@ -27,7 +27,7 @@ from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.consensus, pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 
-PAGE = "reference/operator.md"
+PAGE = "operate/agents.md"
 DEADLINE_SECONDS = 240
 
 

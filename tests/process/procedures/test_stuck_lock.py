@@ -67,7 +67,7 @@ def hanging_job(page: Procedure) -> Iterator[None]:
     ],
 )
 def test_the_holder_of_a_stuck_lock_is_found_and_its_lock_is_broken(tmp_path: Path, shell: str) -> None:
-    page = Procedure("reference/repair.md", "A lock is stuck", tmp_path, {"KEY": "jobs/report/.lock"})
+    page = Procedure("operate/runbook.md", "A lock is stuck", tmp_path, {"KEY": "jobs/report/.lock"})
     with AddressBlock() as block, closing_agents(agents := []), page:
         address = block.address(1)
         if shell == "plain":

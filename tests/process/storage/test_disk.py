@@ -176,7 +176,7 @@ class TestReservedBlocks:
 class TestLeak:
     @pytest.mark.slow
     def test_the_runbook_brings_back_a_cluster_whose_disks_a_leak_has_filled(self, tmp_path: Path) -> None:
-        """The steps of docs/reference/recovery.md, "The cluster has no room"."""
+        """The steps of docs/operate/recovery.md, "The cluster has no room"."""
         with Cluster(tmp_path, size=3, extra=["-hcl", "performance { raft_multiplier = 2 }"]) as cluster:
             for agent in cluster.agents:
                 mount(agent.data_dir, f"size={LEAK_DISK_MIB}m")

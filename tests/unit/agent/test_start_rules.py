@@ -174,7 +174,7 @@ def test_validate_refuses_a_data_dir_that_holds_only_consul_raft_data(folder: Pa
     path.touch()
     told = validate(file)
     assert told.startswith("data holds the data of a Consul server")
-    assert "pyconsul migrate: see docs/tutorial/replace-consul.md" in told
+    assert "pyconsul migrate: see docs/operate/replace-consul.md" in told
     assert validate_files([file]).warnings == ("bootstrap = true: do not enable unless necessary",)
     (folder / "data" / "raft" / "0000000001-1-a.wal").touch()  # ours has been there, too
     assert validate(file) == ""

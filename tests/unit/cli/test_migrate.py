@@ -254,7 +254,7 @@ def test_snapshot_migration_needs_confirmation_to_replace_services_or_tokens(run
 
 def examples() -> Iterator[tuple[str, str]]:
     """The page's commands that need no real Consul, each with the output that it shows."""
-    page = (ROOT / "docs/tutorial/replace-consul.md").read_text()
+    page = (ROOT / "docs/operate/replace-consul.md").read_text()
     for heading in ("Only the keys", "Copy the keys back", "A snapshot"):
         [code] = [each for each in code_in(section(page, heading)) if each.output]
         yield code.text.removeprefix("pyconsul "), code.output

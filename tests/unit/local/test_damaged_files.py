@@ -1,4 +1,4 @@
-"""Damaged local files and a full disk (docs/reference/recovery.md, "A local file is damaged"): nothing fails open."""
+"""Damaged local files and a full disk (docs/operate/recovery.md, "A local file is damaged"): nothing fails open."""
 
 import errno
 import logging

@@ -136,7 +136,7 @@ NO_VOTE = "than Raft knows, and so no vote."
                 "The server at 10.0.0.97 waits until the others take it into their cluster, which has no leader. "
                 "If they all say this, run pyconsul join here with the address of a server that has a cluster. Only "
                 'if no server has data, start them with -bootstrap-expect ("Restore into a new cluster" in '
-                "docs/reference/backups.md). Otherwise, ask one of them for the reason: "
+                "docs/operate/backups.md). Otherwise, ask one of them for the reason: "
                 "pyconsul doctor"
             ),
         ),
