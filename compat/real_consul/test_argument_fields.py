@@ -208,7 +208,7 @@ async def fields_read(go: GoSource, endpoints: NotingEndpoints, method: str) -> 
         answers.begin(RpcCall(method, 1, given), TimeSlices(SystemClock()), done.set_result)
         await done
         for asked in endpoints.asked:
-            parameters = ENDPOINTS[asked.endpoint].parameters
+            parameters = ENDPOINTS[asked.endpoint].declared.parameters
             seen -= {field for field, parameter in NEEDS.items() if parameter not in parameters}
             unknown = {name for name, _ in asked.query} - {*parameters, "filter"}
             assert not unknown, f"{method} gives {asked.endpoint} parameters that it does not have"

@@ -7,7 +7,7 @@ first), a missing key, name or ID at the end of the path (400), a namespace or p
 add an endpoint.
 """
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any, Union, cast
@@ -16,13 +16,14 @@ from pyconsul.acl.rules import UNNAMED
 from pyconsul.api.blocking import BeforeHandler, respond_after, respond_in_task
 from pyconsul.api.bodies import Body
 from pyconsul.api.body_format import JSON, BodyFormat
-from pyconsul.api.call import EMPTY_MAP, AccessRules, Call, Guard
+from pyconsul.api.call import AccessRules, Call, Guard
 from pyconsul.api.caller import Caller
+from pyconsul.api.declaration import Declaration
 from pyconsul.api.errors import error_response
 from pyconsul.api.forwarding import ALWAYS_SERVED, ORDINARY, Forwarding
 from pyconsul.api.guards import ResourceName, guard_for
 from pyconsul.api.optimistic import OptimisticAnswer
-from pyconsul.api.params import read_options, reject_tenancy
+from pyconsul.api.params import VALIDATED_HEADERS, read_options, reject_tenancy
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.api.record_filter import RecordFilter
 from pyconsul.api.request_limits import EXEMPT, READ, WRITE
@@ -34,6 +35,7 @@ from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.top import KEY, NODE, SERVICE
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, text_response
+from pyconsul.net.http.response_info import NO_INFO
 from pyconsul.server.backend import ReadMode
 from pyconsul.system.invariant import invariant
 
@@ -76,26 +78,24 @@ def require_argument(missing: str, status: int = 400) -> Validator:
 class Endpoint(AccessRules):
     """The handler for one HTTP method of a path, with the validation and authorization that precede it.
 
-    - ``permission``: the ACL permissions that a call needs, such as ``key:read``, separated by spaces; may be empty.
-    - ``resource``: names the resource that ``permission`` applies to. ``guard``: custom authorization (guards.py).
     - ``parameters``: the query parameters, separated by spaces.
-    - ``response_schema``: the schema of the JSON response, None if it has no body.
-    - ``statuses``: further status codes that are not errors of the client.
-    - ``text``: the response may be plain text.
+    - ``body``: the request body's ``Body``, or BYTES or STREAM.
+    - ``resource``: names the resource that ``permission`` applies to. ``guard``: custom authorization (guards.py).
+    - ``check``: validates the parameters and the path argument.
     - ``filters``: the selectors that ``filter`` may use; None if the endpoint has no such parameter.
     - ``namespaced``: whether to reject a call that names a namespace or partition, instead of ignoring that. It
       defaults to true for the permissions in NAMESPACED.
-    - ``forwarding``: overrides the class's rules for forwarding requests.
+
+    All other arguments are fields of the ``Declaration``, which the endpoint keeps in ``declared``. The class
+    attributes in capitals are what a subclass declares for all its endpoints.
     """
 
     PARAMETERS = ""
-    """The parameters that all endpoints of the class take."""
+    FORWARDING = ORDINARY
+    ERROR_INFO = NO_INFO
 
     agent_local = False
     """Whether every agent, even a client agent, handles the request itself."""
-
-    forwarding = ORDINARY
-    """Whether a request can be repeated, may wait long, needs a leader, or is exempt from limits."""
 
     forwarded_to_server = False
     """Whether this is a client agent's endpoint that forwards its requests to a server."""
@@ -109,19 +109,8 @@ class Endpoint(AccessRules):
     consistency = False
     """Whether the endpoint parses the read options: the consistency mode, ``index`` and ``wait``."""
 
-    media_type = "application/json"
-    """The content type of a successful response."""
-
-    own_parameters: Mapping[str, tuple[Schema, str]] = EMPTY_MAP
-    """OpenAPI descriptions of query parameters, which take precedence over those in ``schemas.PARAMETERS``."""
-    headers: Mapping[str, tuple[Schema, str]] = EMPTY_MAP
-    """OpenAPI descriptions of the request headers that the endpoint reads."""
-
     metric_labels = ("", "")
     """The method and the path, as labels of metrics."""
-
-    is_abortable = False
-    """Whether this long read is cancelled when the client half-closes its connection, as a browser does to abort."""
 
     request_limit = READ
     """Which rate of ``limits.request_limits`` applies. ``Route`` sets it."""
@@ -143,28 +132,35 @@ class Endpoint(AccessRules):
         check: Validator | None = None,
         namespaced: bool | None = None,
         filters: Filters | None = None,
-        statuses: dict[int, str] | None = None,
-        text: bool = False,
         forwarding: Forwarding | None = None,
+        **declared: Any,
     ) -> None:
-        self.respond = self._wrap_handler(handler)
-        self.summary = summary
-        self.permission = permission
-        self.parameters = [*self.PARAMETERS.split(), *parameters.split(), *(["filter"] if filters else [])]
-        self.guard = guard or guard_for(permission, resource, self.authorizes_late)
-        self.skips_acl_filter = all(each.partition(":")[0] in UNNAMED for each in permission.split())
-        self.bounds_staleness = permission.startswith(DISCOVERY)
-        self.response_schema = response_schema
-        self.body = body
-        self.statuses = statuses or {}
-        self.text = text
-        self.forwarding = forwarding or self.forwarding
-        if self.forwarding.optimistic:
+        self.declared = Declaration(
+            summary=summary,
+            permission=permission,
+            guard=guard or guard_for(permission, resource, self.authorizes_late),
+            skips_acl_filter=all(each.partition(":")[0] in UNNAMED for each in permission.split()),
+            parameters=(*self.PARAMETERS.split(), *parameters.split(), *(["filter"] if filters else [])),
+            forwarding=forwarding or self.FORWARDING,
+            error_info=self.ERROR_INFO,
+            streams_body=body is STREAM,
+            response_schema=response_schema,
+            **declared,
+        )
+        if self.declared.forwarding.optimistic:
             invariant(not iscoroutinefunction(handler), "an optimistic handler must make its checks before it returns")
+        self.respond = self._wrap_handler(handler)
+        self.bounds_staleness = permission.startswith(DISCOVERY)
+        self.body = body
         self._check = check
         self._filters = filters
         self._namespaced = permission.startswith(NAMESPACED) if namespaced is None else namespaced
         self._reader = body if isinstance(body, Body) else None
+
+    @property
+    def is_abortable(self) -> bool:
+        """The declared value, under the name by which ``Request`` looks for it."""
+        return self.declared.is_abortable
 
     def _wrap_handler(self, handler: AnyHandler) -> Handler:
         if not iscoroutinefunction(handler):
@@ -227,15 +223,10 @@ class Endpoint(AccessRules):
 
         May raise any exception that ``error_response`` accepts.
         """
-        query, headers = call.query, call.headers
-        if (
-            query.selectors
-            or (self._check is not None and not call.argument)
-            or self._reader is not None
-            or b"cache-control" in headers
-            or b"x-consul-namespace" in headers
-            or b"x-consul-partition" in headers
-        ):
+        query = call.query
+        # Most calls have nothing to validate but their read options, and skipping the rest saves much of their time.
+        has_input = query.selectors or self._reader is not None or not VALIDATED_HEADERS.isdisjoint(call.headers)
+        if has_input or (self._check is not None and not call.argument):
             answer = self._validate_or_forward(call)
             if answer is not None:
                 return answer
@@ -243,7 +234,7 @@ class Endpoint(AccessRules):
             call.options = read_options(call)
         if call.api.request_limits.is_on:
             self.admit(call, self.request_limit)
-        if call.api.resolver is None or self.guard is None:
+        if call.api.resolver is None or self.declared.guard is None:
             return self.respond(call)
         if self.authorizes_late:
             return self.respond(call) if call.api.resolver.prefetch is None else self._respond_once_fetched(call)
@@ -277,7 +268,7 @@ class Endpoint(AccessRules):
             try:
                 return call.api.forward(call, datacenter)
             except CallerError as error:
-                return error_response(call.caller.from_server(error), info=self.error_info)
+                return error_response(call.caller.from_server(error), info=self.declared.error_info)
         if self._filters is not None and call.filter:
             try:
                 call.record_filter = RecordFilter(self._filters.compile(call.filter))
@@ -296,14 +287,14 @@ class Endpoint(AccessRules):
             return self._authorize_and_respond(call)
         once_prepared = partial(
             respond_after, prepare, call.caller.time_slices, lambda _: self._authorize_and_respond(call),
-            self.error_info, BeforeHandler,
+            self.declared.error_info, BeforeHandler,
         )  # fmt: skip
         if mode is ReadMode.DEFAULT and self.is_optimistic(call) and not call.api.is_primary_unknown:
             return OptimisticAnswer(call, self.respond, once_prepared)
         return once_prepared()
 
     def is_optimistic(self, call: Call) -> bool:
-        return self.forwarding.optimistic
+        return self.declared.forwarding.optimistic
 
     def _respond_once_fetched(self, call: Call) -> Answer:
         """Fetches the ACL token if necessary and then runs the handler, which can thus resolve it without waiting."""
@@ -323,7 +314,9 @@ class Endpoint(AccessRules):
         return self.respond(call)
 
     def _rejection(self, call: Call, error: CallerError) -> Response:
-        return error_response(error if self.agent_local else call.caller.from_leader(error), info=self.error_info)
+        return error_response(
+            error if self.agent_local else call.caller.from_leader(error), info=self.declared.error_info
+        )
 
     def mode(self, call: Call) -> ReadMode | None:
         """Returns the consistency mode for resolving the call's token, or None if the local state is sufficient."""
@@ -348,7 +341,7 @@ class PrimaryEndpoint(Endpoint):
         if call.api.is_primary_unknown:
             prepare = partial(call.caller.read_then, ReadMode.DEFAULT)
             return respond_after(
-                prepare, call.caller.time_slices, lambda _: self._dispatch_at_owner(call), self.error_info
+                prepare, call.caller.time_slices, lambda _: self._dispatch_at_owner(call), self.declared.error_info
             )
         return self._dispatch_at_owner(call)
 
@@ -363,7 +356,7 @@ class PrimaryEndpoint(Endpoint):
 class GlobalEndpoint(Endpoint):
     """An endpoint whose response does not depend on the datacenter. It works without a leader."""
 
-    forwarding = Forwarding(needs_leader=False)
+    FORWARDING = Forwarding(needs_leader=False)
 
     def datacenter(self, call: Call) -> str:
         return ""
@@ -376,7 +369,7 @@ class AgentEndpoint(GlobalEndpoint):
     """An endpoint that every agent handles locally. Datacenter, consistency mode and namespace are ignored."""
 
     agent_local = True
-    forwarding = ALWAYS_SERVED
+    FORWARDING = ALWAYS_SERVED
 
 
 class Write(Endpoint):
@@ -415,14 +408,14 @@ class LocalDatacenterRead(Read):
 class UiRead(Read):
     """A non-blocking read endpoint for the web UI."""
 
-    error_info = FAILED_READ
+    ERROR_INFO = FAILED_READ
 
 
 class BlockingRead(Read):
     """An endpoint that supports blocking queries. Its handler returns a ``StateQuery`` instead of a response."""
 
     PARAMETERS = f"{Read.PARAMETERS} index wait"
-    error_info = FAILED_READ
+    ERROR_INFO = FAILED_READ
     authorizes_late = True
 
     def _wrap_handler(self, handler: AnyHandler) -> Handler:
@@ -450,7 +443,7 @@ class Route:
         for method, endpoint in endpoints.items():
             endpoint.metric_labels = (method, beginning[1:].replace("/", "_"))
             endpoint.route, endpoint.argument_kind = f"{method} {path}", ARGUMENT_KINDS.get(self.argument, "")
-            if endpoint.forwarding.exempt_from_limits:
+            if endpoint.declared.forwarding.exempt_from_limits:
                 endpoint.request_limit = EXEMPT
             elif isinstance(endpoint, Write) or method in ("PUT", "DELETE"):
                 endpoint.request_limit = WRITE

@@ -78,10 +78,10 @@ def _operation(group: str, method: str, route: Route, endpoint: Endpoint) -> dic
                 "schema": {"type": "string"},
             }
         )
-    for name in endpoint.parameters:
-        schema, text = endpoint.own_parameters.get(name) or PARAMETERS[name]
+    for name in endpoint.declared.parameters:
+        schema, text = endpoint.declared.own_parameters.get(name) or PARAMETERS[name]
         parameters.append({"name": name, "in": "query", "description": text, "schema": schema})
-    for name, (schema, text) in endpoint.headers.items():
+    for name, (schema, text) in endpoint.declared.headers.items():
         parameters.append({"name": name, "in": "header", "description": text, "schema": schema})
     path = route.path.decode().removeprefix("/v1").lstrip("/")
     words = (
@@ -89,13 +89,13 @@ def _operation(group: str, method: str, route: Route, endpoint: Endpoint) -> dic
     )
     operation: dict[str, Any] = {
         "tags": [group],
-        "summary": endpoint.summary,
+        "summary": endpoint.declared.summary,
         "operationId": method.lower() + "".join(word.title() for word in words.replace("-", "/").split("/")),
         "parameters": parameters,
         "responses": _responses(endpoint),
     }
-    if endpoint.permission:
-        operation["description"] = f"Permission: `{endpoint.permission.replace(' ', '`, `')}`"
+    if endpoint.declared.permission:
+        operation["description"] = f"Permission: `{endpoint.declared.permission.replace(' ', '`, `')}`"
     if endpoint.body is not None:
         operation["requestBody"] = _request_body(endpoint.body)
     return operation
@@ -107,11 +107,11 @@ def _responses(endpoint: Endpoint) -> dict[str, Any]:
     Error messages are plain text.
     """
     responses: dict[str, Any] = {"200": {"description": "Done"}}
-    if endpoint.response_schema is not None:
-        responses["200"]["content"] = {endpoint.media_type: {"schema": endpoint.response_schema}}
-    if endpoint.text:
+    if endpoint.declared.response_schema is not None:
+        responses["200"]["content"] = {endpoint.declared.media_type: {"schema": endpoint.declared.response_schema}}
+    if endpoint.declared.text:
         responses["200"]["content"]["text/plain"] = {"schema": {}}
-    for status, text in endpoint.statuses.items():
+    for status, text in endpoint.declared.statuses.items():
         responses[str(status)] = {"description": text}
     for status, text in ERRORS.items():
         responses.setdefault(str(status), {"description": text})

@@ -24,6 +24,9 @@ TENANTS = (
 """Consul Enterprise's tenancy features, each as query parameter, header, lowercase header and feature name."""
 TENANT_NAMES = frozenset(parameter for parameter, *_ in TENANTS)
 TENANT_HEADERS = frozenset(lower_header for _, _, lower_header, _ in TENANTS)
+CACHE_CONTROL = b"cache-control"
+VALIDATED_HEADERS = TENANT_HEADERS | {CACHE_CONTROL}
+"""The request headers that this module checks. ``Endpoint.dispatch`` may skip the checks for a call without them."""
 STALE_AND_CONSISTENT = "Cannot specify ?stale with ?consistent, conflicting semantics."
 CACHED_AND_CONSISTENT = "Cannot specify ?cached with ?consistent, conflicting semantics."
 
@@ -31,7 +34,7 @@ CACHED_AND_CONSISTENT = "Cannot specify ?cached with ?consistent, conflicting se
 def read_options(call: Call) -> ReadOptions:
     """Parses consistency mode, ``index`` and ``wait``. Raises CallerError for the first error found."""
     query = call.query
-    cache_control = call.headers.get(b"cache-control")
+    cache_control = call.headers.get(CACHE_CONTROL)
     if cache_control is None:
         if query.options is not None:
             return query.options

@@ -35,9 +35,10 @@ class MetricsEndpoint(AgentEndpoint):
         return self.respond(call)
 
     async def _authorize_at_leader(self, call: Call) -> Answer:
-        assert self.guard is not None
+        guard = self.declared.guard
+        assert guard is not None
         call.access = await call.api.server.resolve_at_leader(call.effective_token)
-        self.guard(call)
+        guard(call)
         return self.respond(call)
 
 

@@ -5,7 +5,6 @@ its status. It is null if that time is not known, and always while ``RecordsTime
 """
 
 from collections.abc import Callable, Sequence
-from types import MappingProxyType
 from typing import Any
 
 from pyconsul.api.acl_filter import AclFilter
@@ -98,35 +97,32 @@ def _serialize_check(times: CheckTimes) -> dict[str, Any]:
     }
 
 
-class HealthRead(UiRead):
-    """A UI endpoint whose ``service`` and ``node`` parameters are documented as names, not as regular expressions."""
-
-    own_parameters = MappingProxyType(
-        {"service": (TEXT, "Only what concerns this service"), "node": (TEXT, "Only what concerns this node")}
-    )
-
+NAMES = {"service": (TEXT, "Only what concerns this service"), "node": (TEXT, "Only what concerns this node")}
+"""Here these parameters are names, whereas other endpoints take regular expressions."""
 
 ROUTES = (
     Route(
         "/v1/internal/ui/health-summary",
-        GET=HealthRead(
+        GET=UiRead(
             health_summary,
             "The services without a passing instance, the degraded ones, and the checks that fail or flap",
             "node:read service:read",
             "service node",
             ANY_OBJECT,
             guard=filtered,
+            own_parameters=NAMES,
         ),
     ),
     Route(
         "/v1/internal/ui/check-history",
-        GET=HealthRead(
+        GET=UiRead(
             check_history,
             "The recent changes of status of the checks on a node",
             "node:read service:read",
             "node",
             ANY_OBJECT,
             guard=filtered,
+            own_parameters=NAMES,
         ),
     ),
 )

@@ -84,14 +84,10 @@ async def search(call: Call) -> Response:
     return json_response({"Total": total, "Instances": instances}, info=info)
 
 
-class SearchRead(UiRead):
-    is_abortable = True
-
-
 ROUTES = (
     Route(
         INSTANCE_SEARCH,
-        GET=SearchRead(
+        GET=UiRead(
             search,
             "Finds service instances by ID, address or tag, for the web UI",
             "node:read service:read",
@@ -99,6 +95,7 @@ ROUTES = (
             ANY_OBJECT,
             guard=filtered,
             check=_check_words,
+            is_abortable=True,
         ),
     ),
 )

@@ -43,7 +43,7 @@ class RootRead(BlockingRead):
             try:
                 await call.api.backend.ca.begin()
             except PyconsulError as error:
-                return error_response(error, info=self.error_info)
+                return error_response(error, info=self.declared.error_info)
             return read(call)
 
         def respond(call: Call) -> Answer:

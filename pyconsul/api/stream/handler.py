@@ -1,7 +1,6 @@
 """Validates requests to ``/v1/stream``, and streams their responses. See docs/reference/http/stream.md."""
 
 from collections.abc import AsyncGenerator
-from types import MappingProxyType
 
 from pyconsul.api.call import Call
 from pyconsul.api.caller import Caller
@@ -175,17 +174,6 @@ async def stream(call: Call) -> StreamedResponse:
 class StreamRead(Read):
     """The endpoint of ``/v1/stream``, a read whose response is an endless stream of Server-Sent Events."""
 
-    media_type = events.MEDIA_TYPE
-    own_parameters = MappingProxyType(
-        {
-            "kv": (TEXTS, "A prefix of keys; empty for all keys"),
-            "service": (TEXTS, "Name of a service"),
-            "index": (NUMBER, "Resume after this index, without a snapshot"),
-            "timeline": (TEXT, "The timeline of that index, or empty to learn it; another one gives a reset"),
-        }
-    )
-    headers = MappingProxyType({"Last-Event-ID": (NUMBER, "As index, and takes precedence")})
-
     def serve(self, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
         try:
             answer = super().serve(caller, request, argument, query)
@@ -205,6 +193,14 @@ ROUTES = (
             TEXT,
             guard=lambda call: _subject(call).authorize(call.access),
             check=_check,
+            media_type=events.MEDIA_TYPE,
+            own_parameters={
+                "kv": (TEXTS, "A prefix of keys; empty for all keys"),
+                "service": (TEXTS, "Name of a service"),
+                "index": (NUMBER, "Resume after this index, without a snapshot"),
+                "timeline": (TEXT, "The timeline of that index, or empty to learn it; another one gives a reset"),
+            },
+            headers={"Last-Event-ID": (NUMBER, "As index, and takes precedence")},
         ),
     ),
 )

@@ -2,7 +2,6 @@
 
 import asyncio
 from contextlib import suppress
-from types import MappingProxyType
 
 import msgspec
 
@@ -69,27 +68,22 @@ def _merged(reports: list[TopReport], prefix: bytes) -> TopReport:
     return msgspec.structs.replace(reports[0], servers=servers, by=groupings.heaviest())
 
 
-class TopRead(Read):
-    is_abortable = True
-    own_parameters = MappingProxyType(
-        {
-            "duration": (TEXT, f"How long to measure: 1s by default, at most {SECONDS_MAX}s"),
-            "prefix": (TEXT, "Group keys by the folder that follows this prefix"),
-            "server": (TEXT, "Node name of the server to measure; all by default"),
-        }
-    )
-
-
 ROUTES = (
     Route(
         "/v1/operator/top",
-        GET=TopRead(
+        GET=Read(
             top,
             "Who loads the servers, and what takes their memory",
             "operator:read",
             "duration prefix server",
             ANY_OBJECT,
             forwarding=OPERATOR,
+            is_abortable=True,
+            own_parameters={
+                "duration": (TEXT, f"How long to measure: 1s by default, at most {SECONDS_MAX}s"),
+                "prefix": (TEXT, "Group keys by the folder that follows this prefix"),
+                "server": (TEXT, "Node name of the server to measure; all by default"),
+            },
         ),
     ),
 )

@@ -96,14 +96,8 @@ class ForwardedEndpoint(Endpoint):
     forwarded_to_server = True
 
     def __init__(self, endpoint: Endpoint, path: str, rpc: ClientRpc) -> None:
-        super().__init__(_refuse, endpoint.summary, endpoint.permission, guard=endpoint.guard)
-        self.error_info = endpoint.error_info
-        self.media_type = endpoint.media_type
-        self.body = endpoint.body
-        self.forwarding = endpoint.forwarding
-        self.is_abortable = endpoint.is_abortable
-        self.parameters = endpoint.parameters
-        self.bounds_staleness = False
+        super().__init__(_refuse, "", "")
+        self.declared = endpoint.declared
         self.from_cache = FROM_CACHE.get(path)
         self._rpc = rpc
 
@@ -151,7 +145,9 @@ def forward_request(
     if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
         request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
     blocks = request.method == b"GET" and query.get("index") not in ("", "0")
-    return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, caller.node, request, endpoint.forwarding)
+    return (ForwardedBlockingQuery if blocks else ForwardedResponse)(
+        rpc, caller.node, request, endpoint.declared.forwarding
+    )
 
 
 def client_routes(routes: Iterable[Route], rpc: ClientRpc) -> list[Route]:

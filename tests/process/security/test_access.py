@@ -25,7 +25,7 @@ pytestmark = pytest.mark.access_control
 FLAGS = ("-log-level=trace", *acl_flags())
 
 RIGHTS = {
-    f"{method.decode()} {route.template}": endpoint.permission
+    f"{method.decode()} {route.template}": endpoint.declared.permission
     for route in ROUTES
     for method, endpoint in route.endpoints.items()
 }

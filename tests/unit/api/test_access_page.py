@@ -10,8 +10,8 @@ from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.access_control
 
-PAGE = (ROOT / "docs" / "reference" / "access-control.md").read_text()
-DOCKER_TUTORIAL = (ROOT / "docs" / "tutorial" / "docker-cluster-store.md").read_text()
+PAGE = (ROOT / "docs/operate/access-control.md").read_text()
+DOCKER_TUTORIAL = (ROOT / "docs/docker/cluster-store.md").read_text()
 HOST = "docker/nodes/192.168.10.80:2375"
 
 

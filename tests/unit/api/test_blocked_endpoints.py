@@ -15,7 +15,7 @@ pytestmark = pytest.mark.access_control
 CONSULS_PATHS = ["/v1/kv", "/v1/txn", "/v1/snapshot"]
 VALUE = b"the-password"
 PERMISSIONS = {
-    f"{method.decode()} {route.template}": endpoint.permission
+    f"{method.decode()} {route.template}": endpoint.declared.permission
     for route in ROUTES
     for method, endpoint in route.endpoints.items()
 }

@@ -25,7 +25,7 @@ ENDPOINTS = [(route, method, endpoint) for route in ROUTES for method, endpoint 
 OF_THE_CLUSTER = [
     pytest.param(route.path, method, endpoint, id=f"{method.decode()} {route.template}")
     for route, method, endpoint in ENDPOINTS
-    if "dc" in endpoint.parameters and not isinstance(endpoint, LocalDatacenterRead)
+    if "dc" in endpoint.declared.parameters and not isinstance(endpoint, LocalDatacenterRead)
 ]
 
 
@@ -42,7 +42,7 @@ def ask(app: App, method: bytes, target: bytes, endpoint: Endpoint, headers: dic
     answer = app.handle(Request(method, target, headers or {}, body, len(body)))
     assert isinstance(answer, Response), "a handler has run"
     assert (
-        headers_of(answer).items() >= headers_of(Response(500, info=endpoint.error_info)).items()
+        headers_of(answer).items() >= headers_of(Response(500, info=endpoint.declared.error_info)).items()
         or answer.status == 400
     )
     return answer.body

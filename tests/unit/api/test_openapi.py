@@ -37,7 +37,7 @@ FOR_EVERYBODY = {
 
 
 def test_every_endpoint_declares_its_permission() -> None:
-    rights = {name: endpoint.permission.split() for name, endpoint in ENDPOINTS.items()}
+    rights = {name: endpoint.declared.permission.split() for name, endpoint in ENDPOINTS.items()}
     unmatched = sorted({name for name, needed in rights.items() if not needed} ^ FOR_EVERYBODY)
     assert not unmatched, f"either declare a permission in the route, or list it in FOR_EVERYBODY: {unmatched}"
     for name, needed in rights.items():
@@ -54,7 +54,11 @@ def test_every_path_parameter_has_a_name() -> None:
 
 
 def test_the_defined_parameters_and_schemas_are_exactly_those_that_endpoints_refer_to() -> None:
-    used = {name for endpoint in ENDPOINTS.values() for name in endpoint.parameters - endpoint.own_parameters.keys()}
+    used = {
+        name
+        for endpoint in ENDPOINTS.values()
+        for name in endpoint.declared.parameters - endpoint.declared.own_parameters.keys()
+    }
     assert used == set(PARAMETERS)
     text = json.dumps(description(GROUPS))
     assert set(re.findall(r'"#/components/schemas/(\w+)"', text)) == set(SCHEMAS)

@@ -34,7 +34,9 @@ async def test_each_endpoint_enforces_its_permission(name: str) -> None:
     agent, _, ids = await guarded_agent()
     for token in ("", "unknown", "reading", "writing"):
         answer = await agent.respond(method, with_ids(asked.target, ids), asked.data, token)
-        wrong = complaint(ENDPOINTS[name].permission, asked, method, token, answer.status, answer.body.decode())
+        wrong = complaint(
+            ENDPOINTS[name].declared.permission, asked, method, token, answer.status, answer.body.decode()
+        )
         assert not wrong, f"{name} with {token or 'no'} token: {wrong}: {answer}"
         if method != "GET" and answer.status != 403 and token != "writing":  # the next token needs the same state
             agent, _, ids = await guarded_agent()

@@ -69,11 +69,11 @@ class RpcBinding:
         self.error_for_404 = error_for_404
         self.respond, self.on_error, self.pack = respond, on_error, pack
         served = ENDPOINTS[self.served_by]
-        self.forwarding = served.forwarding
+        self.forwarding = served.declared.forwarding
         self.request_limit = served.request_limit if request_limit is None else request_limit
         self.repeatable = repeatable or self.forwarding.repeatable or endpoint.startswith("GET ")
         self.primary_may_serve = False
-        self.declared = {*ENDPOINTS[endpoint].parameters, *served.parameters}
+        self.declared = {*ENDPOINTS[endpoint].declared.parameters, *served.declared.parameters}
         implied = [mapping for name, mapping in (("filter", _FILTER), ("stale", _OPTIONS)) if name in self.declared]
         self.mappings = (*implied, *mappings)
         self._conditions = [each.serves for each in self.mappings if each.serves]

@@ -28,7 +28,7 @@ class MethodTable:
         for bindings in self.by_endpoint.values():
             _check_carried(bindings)
         for endpoint in (SAVE_SNAPSHOT, RESTORE_SNAPSHOT):
-            for name in set(ENDPOINTS[endpoint].parameters) - COMMON_PARAMETERS:
+            for name in set(ENDPOINTS[endpoint].declared.parameters) - COMMON_PARAMETERS:
                 raise ValueError(f"{endpoint} declares ?{name}, which the request for a remote snapshot has to carry")
 
     def serving(self, method: str, argument: Argument) -> RpcBinding:
@@ -57,7 +57,7 @@ def _check_carried(bindings: list[RpcBinding]) -> None:
     choosing = {name for binding in bindings for each in binding.mappings if each.forwards for name in each.parameters}
     for binding in bindings:
         carried = {name for each in binding.mappings for name in each.parameters} | choosing | COMMON_PARAMETERS
-        for name in set(ENDPOINTS[binding.endpoint].parameters) - carried:
+        for name in set(ENDPOINTS[binding.endpoint].declared.parameters) - carried:
             raise ValueError(
                 f"{binding.endpoint} declares ?{name}, which a request with ?dc= would lose. Add one of these to its "
                 f'row of {binding.method} in {__package__}: text("{name}", FIELD), flag(...) or number(...) to send '

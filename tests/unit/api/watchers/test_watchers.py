@@ -44,7 +44,10 @@ def filters_have_time(monkeypatch: pytest.MonkeyPatch) -> None:
 def uncovered(routes: Sequence[Route]) -> set[str]:
     """The endpoints that take an index or a hash, and that no read reaches."""
     found = {
-        each.route for route in routes for each in route.endpoints.values() if {"index", "hash"} & {*each.parameters}
+        each.route
+        for route in routes
+        for each in route.endpoints.values()
+        if {"index", "hash"} & {*each.declared.parameters}
     }
     router = Router(routes)
     for read in reads.ALL:

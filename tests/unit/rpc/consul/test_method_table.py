@@ -1,6 +1,7 @@
 """The method table refuses rows that would lose a parameter, and finds the row for a call."""
 
 import pytest
+from msgspec.structs import replace
 
 from pyconsul.errors import DecodeError
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
@@ -15,7 +16,8 @@ from pyconsul.rpc.wire.argument import Argument
 def test_building_the_rpc_method_table_fails_if_an_http_parameter_has_no_rpc_mapping(
     endpoint: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ENDPOINTS[endpoint], "parameters", [*ENDPOINTS[endpoint].parameters, "colour"])
+    declared = ENDPOINTS[endpoint].declared
+    monkeypatch.setattr(ENDPOINTS[endpoint], "declared", replace(declared, parameters=(*declared.parameters, "colour")))
     with pytest.raises(ValueError, match=r"declares \?colour") as refusal:
         MethodTable([*catalog.ROWS, *kv.ROWS])
     assert endpoint in str(refusal.value)

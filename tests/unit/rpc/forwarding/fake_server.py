@@ -98,6 +98,6 @@ def forward(rpc: ClientRpc, method: bytes, target: bytes, body: bytes = b"") -> 
     """Sends a request as its endpoint declares. The returned list gets its result and its streamed body."""
     results: list[Any] = []
     route, _ = Router(ROUTES).find(target.partition(b"?")[0])
-    declared = route.endpoints[method].forwarding
+    declared = route.endpoints[method].declared.forwarding
     rpc.http("client", method, target, {}, body, len(body), lambda *result: results.extend(result), None, declared)
     return results
