@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 FRONT_PAGE, INDEX = ROOT / "README.md", DOCS / "README.md"
 RENAMED = {FRONT_PAGE: "index.md", INDEX: "manual.md"}
-NOT_SEARCHED = (ROOT / "CHANGELOG.md", DOCS / "reference" / "older-releases.md")
+NOT_SEARCHED = (ROOT / "CHANGELOG.md", ROOT / "OLDER_RELEASES.md")
 """Pages on earlier releases. They would come before the page that describes today's behaviour."""
 STYLE = ROOT / "packaging" / "site.css"
 LINKED_FILE = re.compile(r"(?<=\]\()[^)#\s]+")

@@ -1,18 +1,29 @@
 """Help texts, generated from the declarations that parse the flags. Imported only when help is needed."""
 
+from collections.abc import Sequence
+
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import CliCommand
-from pyconsul_cli.registry import COMMANDS, GROUPS, synopsis
+from pyconsul_cli.registry import COMMANDS, GROUPS, TASKS, synopsis
 from pyconsul_cli.terminal import WIDTH_MAX, wrap
 
 PROGRAM = "pyconsul"
+FIRST_STEP = f"""\
+To try it out, start a server in memory, and use it from a second terminal:
+    {PROGRAM} agent -dev
+    {PROGRAM} kv put greeting hello
+
+"{PROGRAM} COMMAND -h" explains a command.
+The manual is in pyconsul's source, and begins at docs/README.md.
+"""
 
 
 def command_list(width: int = WIDTH_MAX) -> str:
-    """Returns the top-level help: the usage line and the list of commands."""
-    names = sorted({name.split(" ")[0] for name in (*COMMANDS, *GROUPS)})
-    usage = f"Usage: {PROGRAM} [--version] [--help] <command> [<args>]"
-    return f"{usage}\n\nAvailable commands are:\n{_table(names, '', width)}"
+    """Returns the top-level help: the usage line, the commands by task, and a first step."""
+    usage = f"Usage: {PROGRAM} [--version] [--help] <command> [<args>]\n"
+    longest = max(len(name) for names in TASKS.values() for name in names)
+    tasks = [f"{task}:\n{_table(names, '', longest, width)}" for task, names in TASKS.items()]
+    return "\n".join([usage, *tasks, FIRST_STEP])
 
 
 def group_help(group: str, width: int = WIDTH_MAX) -> str:
@@ -22,15 +33,15 @@ def group_help(group: str, width: int = WIDTH_MAX) -> str:
         for name in {" ".join(name.split(" ")[:depth]) for name in (*COMMANDS, *GROUPS) if name.startswith(group + " ")}
     )
     text = f"Usage: {PROGRAM} {group} <subcommand> [options] [args]\n\n{wrap(GROUPS[group][1], width, '  ')}\n"
-    return f"{text}\nSubcommands:\n{_table(names, group + ' ', width)}".rstrip("\n")
+    prefix = f"{group} "
+    return f"{text}\nSubcommands:\n{_table(names, prefix, max(map(len, names)) - len(prefix), width)}".rstrip("\n")
 
 
-def _table(names: list[str], prefix: str, width: int) -> str:
-    shown = [name[len(prefix) :] for name in names]
-    indent = " " * (max(len(name) for name in shown) + 8)
+def _table(names: Sequence[str], prefix: str, name_width: int, width: int) -> str:
+    indent = " " * (name_width + 8)
     return "".join(
-        f"    {text}".ljust(len(indent)) + wrap(synopsis(name), width, indent).lstrip() + "\n"
-        for text, name in zip(shown, names, strict=True)
+        f"    {name.removeprefix(prefix)}".ljust(len(indent)) + wrap(synopsis(name), width, indent).lstrip() + "\n"
+        for name in names
     )
 
 

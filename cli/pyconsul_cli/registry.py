@@ -122,6 +122,18 @@ COMMANDS: dict[str, tuple[str, str]] = {
 }
 """Each command's module in ``pyconsul_cli.commands`` and its one-line synopsis, by command name."""
 
+TASKS = {
+    "Run agents": ("agent", "cluster", "join", "leave", "members", "reload", "systemd", "validate", "version"),
+    "Store keys and coordinate programs": ("event", "exec", "kv", "lock", "watch"),
+    "Register and find services": ("catalog", "health", "maint", "services"),
+    "Connect Docker hosts": ("docker", "docker-network"),
+    "Secure a cluster": ("acl", "keygen", "keyring", "login", "logout", "secure", "tls"),
+    "Back up, migrate and repair": ("force-leave", "migrate", "operator", "snapshot"),
+    "Find out what is wrong": ("debug", "doctor", "info", "monitor", "ready", "rtt", "top"),
+    "Configure the service mesh": ("config", "connect", "intention"),
+}
+"""The first words of all commands, under the headings of the top-level help."""
+
 NEED_UNIX = ("agent", "cluster up", "debug wal", "secure", "snapshot drill", "validate")
 NEED_LINUX = ("docker-network", "systemd")
 """The commands that on Windows only print which system they need. ``NEED_LINUX`` also covers their subcommands."""

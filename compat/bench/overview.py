@@ -1,4 +1,4 @@
-"""The rows that docs/performance.md shows of requests straight at servers."""
+"""The rows of "Straight at the servers" in README.md."""
 
 import time
 from collections.abc import Callable, Iterator

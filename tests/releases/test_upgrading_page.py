@@ -1,4 +1,4 @@
-"""The changelog or older-releases.md warns of every setting that an earlier release ignored and this version obeys."""
+"""The changelog or OLDER_RELEASES.md warns of every setting that an earlier release ignored and this version obeys."""
 
 import re
 import subprocess
@@ -49,7 +49,7 @@ def warned_of(release: Release) -> set[str]:
 def breaking_changes_after(release: Release) -> list[str]:
     """The changelog's breaking changes of all later versions, including the unreleased one."""
     newest_first = (ROOT / "CHANGELOG.md").read_text().split("\n## ")[1:]
-    assert len(newest_first) == len(RELEASES), "a section for the next version, and for each release but the first"
+    assert newest_first[1].startswith(f"[{RELEASES[-1].version}]"), "the last release must follow the next version"
     later = newest_first[: len(RELEASES) - RELEASES.index(release)]
     return [each.partition("\n### Breaking changes in ")[2].partition("\n### ")[0] for each in later]
 

@@ -8,7 +8,10 @@ import pytest
 from tests.support.paths import ROOT
 
 SOURCE_FOLDERS = ("pyconsul", "cli", "packaging", "ui/src", "compat", "tests", ".ci")
-SOURCE_SUFFIXES = {"", ".py", ".md", ".yml", ".yaml", ".go", ".js", ".ts", ".tsx", ".service"}
+SOURCE_SUFFIXES = {"", ".py", ".md", ".yml", ".yaml", ".go", ".js", ".ts", ".tsx", ".service", ".json", ".sh", ".toml"}
+PATH_OF_PAGE = re.compile(
+    r"((?:docs|design|docker|how-to|operate|reference|tutorial|use-with)/[\w/-]+\.md)(?:#([\w-]+))?"
+)
 
 
 def pages(root):
@@ -56,14 +59,14 @@ def dead_links(root):
 
 
 def dead_paths_in_source(root):
-    """Messages, alert rules and comments name pages by their path."""
+    """Messages, alert rules, comments and tests name pages by their path, with or without ``docs/``."""
     files = [file for folder in SOURCE_FOLDERS for file in (root / folder).rglob("*") if file.suffix in SOURCE_SUFFIXES]
     return [
         f"{file}: {path}#{anchor}"
-        for file in files
+        for file in (*files, *root.glob("Dockerfile"), *root.glob("*.py"), *root.glob("*.toml"))
         if file.is_file() and file != Path(__file__).resolve()
-        for path, anchor in re.findall(r"(docs/[\w/-]+\.md)(?:#([\w-]+))?", file.read_text(errors="replace"))
-        if is_dead(root / path, anchor)
+        for path, anchor in PATH_OF_PAGE.findall(file.read_text(errors="replace"))
+        if is_dead(root / "docs" / path.removeprefix("docs/"), anchor)
     ]
 
 
@@ -112,6 +115,7 @@ def test_no_page_for_users_sends_its_reader_to_the_design_pages():
         (dead_links, "README.md", "[gone](docs/gone.md)"),
         (dead_links, "README.md", "[gone](docs/README.md#gone)"),
         (dead_paths_in_source, "pyconsul/errors.py", "See docs/gone.md."),
+        (dead_paths_in_source, "tests/test_page.py", 'PAGE = "operate/gone.md"'),
         (dead_paths_in_source, "packaging/alerts.yml", "runbook: docs/README.md#gone"),
         (unused_images, "docs/images/unused.png", ""),
         (links_from_users_pages_to_internals, "docs/new.md", "[why](design/raft.md)"),

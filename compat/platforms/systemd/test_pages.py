@@ -1,5 +1,6 @@
 """The manual's steps and the program's printed commands on booted hosts."""
 
+import json
 import re
 from pathlib import Path
 
@@ -103,6 +104,30 @@ def test_secured_cluster_keeps_serving_its_data_after_certificate_renewal_and_a_
         reboot_all(hosts)
         for host in hosts:
             host.wait_for(f"CONSUL_HTTP_TOKEN={token} bash -lc 'pyconsul kv get kept' | grep -x 1")
+
+
+def test_the_unit_of_the_snapshot_agent_saves_secret_backups_of_a_secured_server_and_outlives_a_crash() -> None:
+    unit, folder = "pyconsul-snapshots", "/var/lib/pyconsul-snapshots"
+    with booted_hosts("bookworm") as [host]:
+        host.install(built("deb"))
+        host.may_ssh_to(host)
+        copy_and_start(host, host.run(f"pyconsul secure secured -host docker1={host.address}"), host)
+        host.wait_for(". secured/use.sh; pyconsul kv put kept 1")
+        host.write("rules.hcl", Procedure("operate/backups.md", "Regular snapshots", NOWHERE).configuration())
+        host.run(". secured/use.sh; pyconsul acl policy create -name backups -rules @rules.hcl")
+        token = host.run(". secured/use.sh; pyconsul acl token create -policy-name backups -format json")
+        secret = {"SECRET": json.loads(token)["SecretID"]}
+        with Procedure("operate/backups.md", "As a systemd service", NOWHERE, secret) as page:
+            host.write(page.span(f"{unit}.service"), page.configuration("[Unit]"))
+            host.write(page.span(f"{unit}.env"), page.configuration("SECRET"))
+            follow(host, page, "systemctl enable")
+        host.wait_for(f"pyconsul snapshot inspect {folder}/*.snap")
+        assert host.run(f"stat -c '%a %U' {folder}") == "700 pyconsul"
+
+        host.run(f"systemctl kill --signal=KILL {unit}")
+        wait_for("systemd has restarted it", lambda: host.property("NRestarts", unit) == "1")
+        host.reboot()
+        host.wait_for(f"systemctl is-active {unit}")
 
 
 @pytest.mark.storage

@@ -84,7 +84,7 @@ def test_single_file_install_keeps_its_data_when_the_system_user_is_added_later(
         steps = Procedure("operate/upgrading.md", "Steps", Path())
         host.write("/etc/pyconsul.d/data.hcl", steps.span("data_dir"))
         host.run(steps.command("validate"))
-        page = Procedure("reference/older-releases.md", "Coming from 0.5.0 or earlier", Path())
+        page = Procedure("../OLDER_RELEASES.md", "Coming from 0.5.0 or earlier", Path())
         page.says("Stop the agent")
         host.run("systemctl stop pyconsul")
         page.says("Add the user and write the new unit, as in a new installation")

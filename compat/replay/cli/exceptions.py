@@ -137,7 +137,9 @@ def reason(recording: Recording) -> str:
     if recording.title in EXCEPTIONS:
         return EXCEPTIONS[recording.title]
     if "Available commands" in recording.stdout + recording.stderr:
-        return "our command list has other rows; tests/unit/cli/test_dispatch.py checks its shape"
+        return (
+            "our command list is grouped by task, and has other rows; tests/unit/cli/test_dispatch.py checks its shape"
+        )
     if lacking(recording):
         return lacking(recording)
     if recording.group == "snapshot":

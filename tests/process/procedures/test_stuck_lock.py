@@ -1,4 +1,4 @@
-"""Finding the holder of a lock and breaking the lock (repair.md), on a plain and on a secured cluster."""
+"""Finding the holder of a lock and breaking the lock (runbook.md), on a plain and on a secured cluster."""
 
 import re
 import shutil

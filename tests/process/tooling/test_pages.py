@@ -56,5 +56,5 @@ def test_the_site_has_every_page_and_no_dead_link(tmp_path: Path) -> None:
     )
     assert loaded == [], "the site asks other hosts"
     search_index = (tmp_path / "site/search.json").read_text()
-    assert "reference/upgrading.html" in search_index
+    assert "operate/upgrading.html" in search_index
     assert "CHANGELOG.html" not in search_index

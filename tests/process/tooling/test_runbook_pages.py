@@ -7,8 +7,8 @@ import pytest
 from tests.support.paths import ROOT
 from tests.support.source_strings import citations, is_in_manual, strings_in
 
-REFERENCE = ROOT / "docs/reference"
-RUNBOOK = (REFERENCE / "repair.md").read_text(encoding="utf-8")
+DOCS = ROOT / "docs"
+RUNBOOK = (DOCS / "operate/runbook.md").read_text(encoding="utf-8")
 
 
 @pytest.fixture(scope="module")
@@ -27,12 +27,14 @@ def quoted_messages(page: str) -> list[str]:
     return [" ".join(span.split()) for place in places for span in re.findall(r"`([^`]+)`", place)]
 
 
-@pytest.mark.parametrize("page", ["repair.md", "errors.md", "recovery.md", "operator.md"])
+@pytest.mark.parametrize(
+    "page", ["operate/runbook.md", "reference/errors.md", "operate/recovery.md", "operate/agents.md"]
+)
 def test_quoted_messages_exist_in_the_source(page: str, source_strings: str) -> None:
-    messages = quoted_messages((REFERENCE / page).read_text(encoding="utf-8"))
+    messages = quoted_messages((DOCS / page).read_text(encoding="utf-8"))
     assert messages
     missing = [message for message in messages if message not in source_strings]
-    assert not missing, f"no string of the source has {missing}: correct these quotations in docs/reference/{page}"
+    assert not missing, f"no string of the source has {missing}: correct these quotations in docs/{page}"
 
 
 def test_the_runbook_lists_each_alert_with_the_section_that_its_rule_links() -> None:

@@ -34,7 +34,7 @@ FIND_SERVICES = DOCS / "tutorial/find-services.md"
 EXTERNAL_SERVICE = "Register an external service by its host name"
 PAGES = [
     page
-    for folder in ("tutorial", "how-to")
+    for folder in ("tutorial", "how-to", "operate", "docker")
     for page in sorted((DOCS / folder).glob("*.md"))
     if has_examples(page.read_text(encoding="utf-8")) and page != CLUSTER_UP
 ]
@@ -95,6 +95,12 @@ def test_the_examples_of_a_page_print_what_it_shows(page: Path, address: str) ->
         if "find-services.md#start-an-agent" in text:
             start_an_agent(reader, address)
         reader.follow(text, str(page))
+
+
+def test_the_examples_of_the_readme_print_what_it_shows(address: str) -> None:
+    with reader_at(address) as reader:
+        start_an_agent(reader, address)
+        reader.follow(text_of(ROOT / "README.md", address), "README.md")
 
 
 def test_the_single_server_has_its_key_after_a_restart(address: str) -> None:

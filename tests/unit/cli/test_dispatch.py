@@ -35,19 +35,22 @@ def test_longest_known_sequence_of_words_is_the_command(line: list[str], command
     assert split_command(line) == (command, rest)
 
 
-def test_the_commands_are_listed_if_none_is_given(run: Run) -> None:
+def test_the_commands_are_listed_by_task_if_none_is_given(run: Run) -> None:
     code, stdout, stderr = run()
     assert (code, stdout) == (UNKNOWN_COMMAND, "")
-    head, _, rows = stderr.partition("Available commands are:\n")
-    assert head == "Usage: pyconsul [--version] [--help] <command> [<args>]\n\n"
-    assert rows.endswith("\n\n")
+    usage, *tasks, first_step, further_help = stderr.rstrip().split("\n\n")
+    assert usage == "Usage: pyconsul [--version] [--help] <command> [<args>]"
+    assert "pyconsul agent -dev" in first_step and "docs/README.md" in further_help
     names = []
-    for row in rows.splitlines()[:-1]:
-        found = re.fullmatch(r" {4}(\S+) +(?=\S)(.*)", row)
-        assert found is not None and row.index(found[2]) == 4 + len("docker-network") + 4, row
-        names.append(found[1])
+    for heading, *rows in map(str.splitlines, tasks):
+        assert heading.endswith(":") and rows
+        for row in rows:
+            found = re.fullmatch(r" {4}(\S+) +(?=\S)(.*)", row)
+            assert found is not None and row.index(found[2]) == 4 + len("docker-network") + 4, row
+            names.append(found[1])
+    assert set(names) == {name.split()[0] for name in COMMANDS}, "give each command a task in TASKS of registry.py"
     ours = {"cluster", "docker", "docker-network", "doctor", "health", "migrate", "ready", "secure", "systemd", "top"}
-    assert names == sorted({*CONSULS_COMMANDS.split(), *ours})
+    assert sorted(names) == sorted({*CONSULS_COMMANDS.split(), *ours})
     for line, expected in ((["-h"], 0), (["--help"], 0), (["nosuch"], 127), (["nosuch", "-h"], 127), (["-foo"], 127)):
         code, stdout, stderr_again = run(*line)
         assert (code, stdout or stderr_again) == (expected, stderr), line
