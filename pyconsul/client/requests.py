@@ -10,7 +10,7 @@ from typing import Any
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer
-from pyconsul.client.http.errors import AnswerError, ClientError, RequestError, StatusError
+from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.client.http.redirects import require_clean
 from pyconsul.client.remedies import with_notes, with_status_remedy
 from pyconsul.client.transport import Call, Query, Transport
@@ -303,11 +303,8 @@ def objects(answer: Answer) -> Sequence[dict[str, Any]]:
 
 
 def is_true(answer: Answer) -> bool:
-    """Parses the response to a write of a key, which says whether it was applied. Raises AnswerError for any other."""
-    body = answer.body.strip()
-    if body not in (b"true", b"false"):
-        raise AnswerError("the answer is neither true nor false: is this an agent's HTTP address?")
-    return body == b"true"
+    """Parses the response to a write of a key, which says whether it was applied."""
+    return answer.body.strip() == b"true"
 
 
 def is_retryable(again: bool, error: ClientError) -> bool:

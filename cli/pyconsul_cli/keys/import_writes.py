@@ -15,7 +15,6 @@ from pyconsul_cli.keys.batches import (
     OPERATIONS_MAX,
     TOO_LARGE,
     Batches,
-    is_applied,
     may_have_written,
     transact,
     write_operation,
@@ -38,12 +37,11 @@ def write_keys(client: Client, entries: list[ImportedKey]) -> Iterator[list[Impo
     for items in batches:
         batch = [entry for entry, _ in items]
         if len(batch) > 1 and (response := _try_transaction(client, batch)):
-            if is_applied(response):
-                yield batch
-                continue
             if response.status == TOO_LARGE:
                 batches.shrink(items, response)
-                continue
+            else:
+                yield batch
+            continue
         for entry in batch:
             flags = [("flags", str(entry.flags))] if entry.flags else []
             with failing(f"Error! Failed writing data for key {entry.key}"):

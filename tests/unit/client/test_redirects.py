@@ -132,12 +132,12 @@ def test_a_write_succeeds_at_an_agent_that_labels_all_responses_as_web_pages(
 
 
 @pytest.mark.parametrize("body", [b"", b'{"sign_in": true}'])
-@pytest.mark.parametrize("write", ["put", "delete"])
-def test_a_write_of_a_key_fails_unless_the_answer_is_true_or_false(
+@pytest.mark.parametrize("write", ["put", "delete", "transaction"])
+def test_a_write_of_keys_fails_unless_the_answer_is_one_that_agents_give(
     perform: Perform, agent: CannedAgent, write: str, body: bytes
 ) -> None:
     agent.otherwise = 200, body
-    with pytest.raises(pyconsul.AnswerError, match="neither true nor false"):
+    with pytest.raises(pyconsul.AnswerError, match=r"neither true nor false|not that of a transaction"):
         perform(WRITES[write])
 
 
