@@ -103,3 +103,12 @@ def test_saving_a_key_that_has_expired_meanwhile_asks_how_long_it_lives(tab, age
     page.get_by_role("button", name="Save mine").click()
     expect(page.get_by_text("Saved back/old/cache")).to_be_visible()
     assert has_ttl(agent)["old/cache"] is not for_ever
+
+
+def test_saving_over_a_value_that_has_got_a_ttl_meanwhile_warns_that_it_expires(tab, agent):
+    page = open_as(tab, MANAGEMENT, f"{FOLDER}0000/edit")
+    page.get_by_role("button", name="Edit").click()
+    page.get_by_role("textbox", name="Value of").fill("edited")
+    call_api(agent, "PUT", "/v1/expiring/back/old/0000?ttl=1h", 2)
+    page.get_by_role("button", name="Save", exact=True).click()
+    expect(page.get_by_text("If you save over it, your value expires too")).to_be_visible()
