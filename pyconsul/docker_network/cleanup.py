@@ -27,7 +27,7 @@ async def clean_up_host(engine_socket: str, plugin_socket: Path, data_dir: Path)
     segments = Segments("", ADDRESS, data_dir)
     try:
         await plugin.start()
-        for network, _ in await shared_networks(engine_socket, data_dir):
+        for (network, _), _ in await shared_networks(engine_socket, data_dir):
             await engine.remove(network.vni)
             for number in known.ids(network.vni):
                 known.remove(number)

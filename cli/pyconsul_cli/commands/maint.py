@@ -3,6 +3,7 @@
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 lazy from pyconsul.client.http.client import Client
+lazy from pyconsul.client.services import EVERYWHERE
 
 NODE_CHECK = "_node_maintenance"
 SERVICE_CHECK = "_service_maintenance:"
@@ -29,9 +30,18 @@ def run(context: Context) -> int:
     state = "enabled" if enable else "disabled"
     if service:
         context.out(f'Service maintenance is now {state} for "{service}"')
+        if _is_everywhere(client, service):
+            context.err("Warning: this instance is registered at other agents too. Repeat the command at each of them")
     else:
         context.out(f"Node maintenance is now {state}")
     return 0
+
+
+def _is_everywhere(client: Client, service: str) -> bool:
+    """Whether the instance was registered at several agents, each of which has its own maintenance mode."""
+    with failing("Error reading the service"):
+        response = client.request("GET", f"/v1/agent/service/{service}")
+        return response.status == 200 and EVERYWHERE in (response.json_object().get("Meta") or {})
 
 
 def _show(context: Context, client: Client) -> int:
