@@ -56,7 +56,7 @@ DENY_ALL_RULES = [
 """The deny-all rules that replace a policy that cannot be parsed."""
 
 _DENY_ALL_WITHOUT_CLAIMS = [Rule(rule.kind, rule.name, rule.prefix, rule.level) for rule in DENY_ALL_RULES]
-"""The deny-all rules as older servers store them, without ``claim`` (see ``DISPENSABLE`` in state/fsm/since.py)."""
+"""The deny-all rules without ``claim``, as they were stored while a cluster had a server from before 0.2.0."""
 
 _CAPITALS = re.compile(
     r"""\\ | "(?!deny"|read"|list"|write") (?i:deny|read|list|write)"

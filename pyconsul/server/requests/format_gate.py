@@ -15,9 +15,8 @@ from pyconsul.model.catalog import Node
 from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
-from pyconsul.state.fsm.audit_header import with_header_of
 from pyconsul.state.fsm.commands import Command, ExpiringTxn, FormatSet, NodeOp, Txn, encode
-from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format, without_dispensable
+from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format
 from pyconsul.state.fsm.since import COMMANDS
 from pyconsul.system.log import pairs
 
@@ -86,14 +85,12 @@ class FormatGate:
             if need.format > raft.machine.store.format:
                 first = _format_marker(need.format)
                 raft.propose(first, encode(first), lambda result: None)
-            command = without_dispensable(command, self.oldest())
-            data = with_header_of(encode(command), data)
         raft.propose(command, data, done)
 
     def encode_for(self, leader_id: str, command: Command[Any]) -> bytes:
         """Encodes a command for forwarding to the leader. Raises NotYetError if the leader is too old to read it."""
         self._require(leader_id, required_format(command))
-        return encode(without_dispensable(command, self.format_of(leader_id)))
+        return encode(command)
 
     def _require(self, server_id: str, need: Requirement) -> None:
         known = self.format_of(server_id)
@@ -131,13 +128,8 @@ class FormatGate:
             )
         # Before it has applied the log of former leaders, a leader does not know the format.
         is_known = not raft.is_leader or raft.leads_and_caught_up
-        oldest = self.oldest()
-        known = min(oldest, self.format) if is_known else FORMAT_1
-        self.plain = frozenset(
-            command
-            for command in COMMANDS
-            if newest_format(command) <= known and newest_format(command, True) <= oldest
-        )
+        known = min(self.oldest(), self.format) if is_known else FORMAT_1
+        self.plain = frozenset(command for command in COMMANDS if newest_format(command) <= known)
 
 
 def _format_marker(number: int) -> Command[Any]:

@@ -11,8 +11,8 @@ from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, FORMAT_3, LOG_FORMAT, R
 from pyconsul.model.acl import FOLLOWS, Policy, Rule, Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.state.fsm import commands as c
-from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format, without_dispensable
-from pyconsul.state.fsm.since import COMMANDS, DISPENSABLE, FIELDS, PARTS, VERBS
+from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format
+from pyconsul.state.fsm.since import COMMANDS, FIELDS, PARTS, VERBS
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import NODES, POLICIES, TOKENS, Store
 from pyconsul.state.txn import KV_READS, KV_WRITES
@@ -100,6 +100,7 @@ def test_released_records_keep_the_number_of_their_fields() -> None:
         (c.AclSet(POLICY), Requirement(FORMAT_2, "")),
         (c.RestorePiece("i", 0, NODES, next(encode_rows([LOCATED]))), Requirement(FORMAT_2, "")),
         (c.RestorePiece("i", 0, TOKENS, next(encode_rows([Token("a", "s")]))), Requirement(FORMAT_2, "")),
+        (c.RestorePiece("i", 0, POLICIES, next(encode_rows([POLICY]))), Requirement(FORMAT_2, "")),
         (c.FormatSet(FORMAT_3, "0.2.0"), Requirement(FORMAT_3, "")),
     ],
     ids=lambda value: type(value).__name__,
@@ -109,13 +110,3 @@ def test_required_format_returns_the_oldest_data_format_that_supports_a_command(
 ) -> None:
     assert required_format(command) == need
     assert newest_format(type(command)) >= need.format
-
-
-def test_optional_new_fields_are_stripped_for_older_data_formats() -> None:
-    plain = msgspec.structs.replace(POLICY, rules=[msgspec.structs.replace(rule, claim="") for rule in POLICY.rules])
-    assert without_dispensable(c.AclSet(POLICY), FORMAT_2) == c.AclSet(plain) != c.AclSet(POLICY)
-    assert without_dispensable(c.AclSet(POLICY), FORMAT_3) == c.AclSet(POLICY)
-    pieces = [c.RestorePiece("i", 0, POLICIES, next(encode_rows([policy]))) for policy in (POLICY, plain)]
-    assert without_dispensable(pieces[0], FORMAT_2) == pieces[1]
-    for record, names in DISPENSABLE.items():
-        assert set(names) < set(record.__struct_fields__)
