@@ -10,7 +10,7 @@ import pytest
 from compat.real_consul import consul_release
 from compat.real_consul.consul_release import Old
 from compat.real_consul.fleet import nodes_synced_to_consul
-from tests.kit.processes import MANAGEMENT, PYCONSUL, AddressBlock, AgentProcess, agent_at, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AddressBlock, AgentProcess, agent_at, synced_nodes, wait_for
 
 SYNCED_S = 180.0
 """Consul's leader may overwrite the first sync, and the next one comes after one to two minutes."""
@@ -79,7 +79,7 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
             wait_for(f"{name} knows its tokens", lambda: agent.request("GET", "/v1/acl/token/self").status == 200)
             wait_for(f"{name} is registered", agent.healthy_nodes)
             if agent.request("GET", "/v1/catalog/nodes", token="").json():  # else its agent may lack the rights
-                synced = partial(nodes_synced_to_consul, agent) if real else agent.synced_nodes
+                synced = partial(nodes_synced_to_consul if real else synced_nodes, agent)
                 wait_for(f"{name} is synced", synced, SYNCED_S)
             return agent
 

@@ -24,8 +24,9 @@ from pyconsul.state.fsm.commands import Command
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, LocalConsensus
-from pyconsul.testing.local_thread import DEADLINE_S, running_in_thread, running_local_server
+from pyconsul.testing.local_thread import DEADLINE_S, running_in_thread
 from pyconsul_cli.certificates import create_ca, create_certificate
+from tests.kit.memory_thread import running_local_server
 
 NOT_ONE_SERVER = {"cluster", "lost-quorum", "no-leader"}
 SPECIAL = {"dev-mode", "http-config"}

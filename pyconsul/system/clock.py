@@ -94,11 +94,6 @@ def system_random() -> Random:
     return _random.Random()
 
 
-def seeded_random(seed: int) -> Random:
-    """Returns a deterministic random generator, for tests and simulation."""
-    return _random.Random(seed)
-
-
 def random_uuid() -> str:
     """Returns a version 4 UUID as 36 lower-case characters, the form of session, node and event IDs."""
     return str(uuid.uuid4())

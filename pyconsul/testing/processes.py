@@ -312,15 +312,6 @@ class AgentProcess:
         assert response.status == 200, f"checks at {self.name}: {response}"
         return {check["Node"] for check in response.json() if check["CheckID"] == SERF_CHECK_ID}
 
-    def synced_nodes(self) -> set[str]:
-        """Returns the names of the nodes whose own agents have synced their metadata to the catalog."""
-        response = self.request("GET", "/v1/catalog/nodes")
-        assert response.status == 200, f"catalog at {self.name}: {response}"
-        # Only the node's own agent sets both keys. A pyconsul leader sets just the first, and a Consul leader just the
-        # second.
-        own = {"consul-network-segment", "consul-version"}
-        return {node["Node"] for node in response.json() if own <= set(node["Meta"] or ())}
-
     def close(self) -> None:
         """Ends the process, whatever state it is in."""
         if self.running:
@@ -449,23 +440,6 @@ class Cluster:
             assert "Traceback (most recent call last)" not in agent.log(), f"{agent.name}:\n{agent.log()[-5000:]}"
 
 
-@contextlib.contextmanager
-def closing_agents(agents: Sequence[AgentProcess]) -> Iterator[None]:
-    """Kills the agents and prints the ends of their logs when the ``with`` block ends.
-
-    Unless the block raised, it also asserts that no log shows a traceback or a long stall of the event loop.
-    """
-    try:
-        yield
-    finally:
-        for agent in agents:
-            agent.close()
-            agent.show_log()
-    for agent in agents:
-        assert "Traceback (most recent call last)" not in agent.log()
-    assert_never_blocked(agents)
-
-
 def assert_never_blocked(agents: Sequence[AgentProcess]) -> None:
     """Fails if the log of any agent reports a long stall of its event loop, as ``is_too_long`` defines it."""
     for agent in agents:
@@ -509,28 +483,3 @@ def whole_cluster(folder: Path, size: int = 3, extra: Sequence[str] = (), token:
 def sees(agent: AgentProcess, names: set[str]) -> bool:
     """Returns whether ``agent`` sees all the named gossip members as alive."""
     return {name for name, status in agent.members().items() if status == ALIVE} >= names
-
-
-def run_command(
-    *arguments: str,
-    address: str = "",
-    prefix: Sequence[str] = (),
-    program: Sequence[str] = PYCONSUL,
-    deadline_s: float = 60.0,
-) -> subprocess.CompletedProcess[str]:
-    """Runs ``pyconsul ARGUMENTS``, against the agent at ``address`` if given.
-
-    Returns the completed process, with its exit code and its captured output. A nonzero exit code does not raise.
-    """
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_")}
-    if address:
-        environment["CONSUL_HTTP_ADDR"] = f"{address}:{HTTP_PORT}"
-    return subprocess.run(
-        [*prefix, *program, *arguments],
-        env=environment,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=deadline_s,
-        check=False,
-    )

@@ -24,10 +24,11 @@ from pyconsul.server.health.readiness import why_not_ready
 from pyconsul.server.membership import Membership
 from pyconsul.server.peer_rpc.connections import Connections
 from pyconsul.server.tags import server_tags
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry.metrics import Metrics
 from tests.kit.cluster_host import LATENCY_SECONDS, replace_host
 from tests.kit.virtual_time import until
+from tests.support.seeds import seeded_random
 
 LOGGER = logging.getLogger("test")
 LOOPBACK = bytes([127, 0, 0, 1])

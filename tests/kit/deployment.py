@@ -12,9 +12,9 @@ from pyconsul.agent.open_client import open_client
 from pyconsul.agent.open_server import open_server
 from pyconsul.agent.supervisor import Supervisor
 from pyconsul.config.build import load
-from pyconsul.system.clock import seeded_random
 from tests.kit.cluster_host import replace_host
 from tests.kit.virtual_time import until
+from tests.support.seeds import seeded_random
 
 HOSTS, AGENT = ("127.0.0.1", "127.0.0.2", "127.0.0.3"), "127.0.0.4"
 ROOT, TOKEN = (f"{number}1111111-2222-3333-4444-555555555555" for number in (1, 2))

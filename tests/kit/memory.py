@@ -47,11 +47,12 @@ from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.state.store import Store
-from pyconsul.system.clock import Clock, SystemClock, seeded_random
+from pyconsul.system.clock import Clock, SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
 from pyconsul.testing.lone_server import lone_server_parts
+from tests.support.seeds import seeded_random
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 """The secret of the initial management token."""

@@ -40,20 +40,19 @@ from pyconsul.testing.processes import (
     AgentProcess,
     Response,
     WaitedTooLong,
-    closing_agents,
+    assert_never_blocked,
     request,
-    run_command,
     sees,
     wait_for,
 )
-from tests.kit.processes_cluster import Cluster, whole_cluster
+from tests.kit.processes_cluster import Cluster, synced_nodes, whole_cluster
 
 __all__ = [
     "CLOCK", "HTTP_PORT", "LOG_TAIL_LINES", "MANAGEMENT", "POLL_EVERY_S", "PYCONSUL", "AddressBlock", "AgentProcess",
     "Cluster", "Response", "WaitedTooLong", "acl_flags", "agent_at", "call_api", "closing_agents", "command_output",
     "cpu_seconds", "create_certificates", "json_or_none", "memory_bytes", "new_token", "raft_stats", "request",
     "run_command", "running", "sees", "wait_for", "wait_for_log", "wait_until_healthy", "wan_members",
-    "whole_cluster",
+    "synced_nodes", "whole_cluster",
 ]  # fmt: skip
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
@@ -211,3 +210,45 @@ def cpu_seconds(agent: AgentProcess) -> float:
     """User and system time since its start."""
     fields = Path(f"/proc/{agent.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+@contextmanager
+def closing_agents(agents: Sequence[AgentProcess]) -> Iterator[None]:
+    """Kills the agents and prints the ends of their logs when the ``with`` block ends.
+
+    Unless the block raised, it also asserts that no log shows a traceback or a long stall of the event loop.
+    """
+    try:
+        yield
+    finally:
+        for agent in agents:
+            agent.close()
+            agent.show_log()
+    for agent in agents:
+        assert "Traceback (most recent call last)" not in agent.log()
+    assert_never_blocked(agents)
+
+
+def run_command(
+    *arguments: str,
+    address: str = "",
+    prefix: Sequence[str] = (),
+    program: Sequence[str] = PYCONSUL,
+    deadline_s: float = 60.0,
+) -> subprocess.CompletedProcess[str]:
+    """Runs ``pyconsul ARGUMENTS``, against the agent at ``address`` if given.
+
+    Returns the completed process, with its exit code and its captured output. A nonzero exit code does not raise.
+    """
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_")}
+    if address:
+        environment["CONSUL_HTTP_ADDR"] = f"{address}:{HTTP_PORT}"
+    return subprocess.run(
+        [*prefix, *program, *arguments],
+        env=environment,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=deadline_s,
+        check=False,
+    )

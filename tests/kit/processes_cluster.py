@@ -13,6 +13,16 @@ PATIENT_RAFT = ("-hcl", "performance { raft_multiplier = 3 }")
 """A server may be without a processor for 2 s, and neither lose its leadership nor count as sick."""
 
 
+def synced_nodes(agent: AgentProcess) -> set[str]:
+    """Returns the names of the nodes whose own agents have synced their metadata to the catalog."""
+    response = agent.request("GET", "/v1/catalog/nodes")
+    assert response.status == 200, f"catalog at {agent.name}: {response}"
+    # Only the node's own agent sets both keys. A pyconsul leader sets just the first, and a Consul leader just the
+    # second.
+    own = {"consul-network-segment", "consul-version"}
+    return {node["Node"] for node in response.json() if own <= set(node["Meta"] or ())}
+
+
 class Cluster(processes.Cluster):
     """``failover``: elections or sick servers are the test's subject, so Raft has the product's default timings."""
 
@@ -48,7 +58,7 @@ class Cluster(processes.Cluster):
         """Not for an agent that never shows it: one of an early release, or one without an agent token."""
         may_sync = not self.token or any(f'agent = "{self.token}"' in str(each) for each in agent.arguments)
         if may_sync and agent.command == [*PYCONSUL, "agent"]:
-            wait_for(f"{agent.name} has synced its node", lambda: agent.name in agent.synced_nodes())
+            wait_for(f"{agent.name} has synced its node", lambda: agent.name in synced_nodes(agent))
 
 
 @contextmanager

@@ -22,7 +22,7 @@ from pyconsul.gossip.serf_messages import encode_tags
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN, WAN, Timings
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 
 PORT = 8301
 SYN_RETRY = 1.0

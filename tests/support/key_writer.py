@@ -4,7 +4,7 @@ import threading
 
 from pyconsul.client import txn
 from pyconsul.client.blocking import Client
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 
 
 class Writer:

@@ -14,10 +14,11 @@ from pyconsul.local.events import EventBuffer
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response
 from pyconsul.net.http.response_info import NO_INFO
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.lone_server import lone_server_parts
+from tests.support.seeds import seeded_random
 
 
 async def response_of(answer: Answer | Coroutine[Any, Any, Answer]) -> Response:

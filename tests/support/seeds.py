@@ -4,6 +4,7 @@ It is fixed, so that every run tries the same inputs. To try others, set the env
 """
 
 import os
+from random import Random
 
 DEFAULT_SEED = 0
 SEEDS_PER_RANGE = 1_000_000
@@ -16,3 +17,8 @@ def seed() -> int:
 def first_seed() -> int:
     """Where a test's consecutive seeds begin: at 0 by default, and in a range of its own for each TEST_SEED."""
     return seed() * SEEDS_PER_RANGE
+
+
+def seeded_random(seed: int) -> Random:
+    """Returns a deterministic random generator, for tests and simulation."""
+    return Random(seed)

@@ -49,7 +49,7 @@ from pyconsul.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 
 STORIES = sorted((Path(__file__).parent / "raft").glob("*.txt"))
 RECORD = os.environ.get("RECORD") == "1"

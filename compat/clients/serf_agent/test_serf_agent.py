@@ -20,8 +20,9 @@ from pyconsul.gossip.pool.config import GossipConfig
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.queries import QueryOptions
 from pyconsul.gossip.timings import LAN, Timings
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from tests.kit.processes import wait_for_log
+from tests.support.seeds import seeded_random
 
 SERF = shutil.which("serf")
 pytestmark = [

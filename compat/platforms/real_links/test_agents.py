@@ -13,7 +13,6 @@ import pytest
 import pyconsul
 from compat.platforms.real_links.link import BYTES_PER_SECOND, ROUND_TRIP_SECONDS, RealLinks, real_loopback
 from compat.real_consul.conftest import Start, consul, start
-from pyconsul.system.clock import seeded_random
 from tests.kit.processes import (
     CLOCK,
     MANAGEMENT,
@@ -31,7 +30,7 @@ from tests.kit.processes import (
     whole_cluster,
 )
 from tests.support import netns
-from tests.support.seeds import seed
+from tests.support.seeds import seed, seeded_random
 
 __all__ = ["consul", "start"]
 

@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.testing.local_thread import running_local_server
+from tests.kit.memory_thread import running_local_server
 
 RECORDED_HOST = "127.0.0.41"
 RECORDED_ADDRESS = f"{RECORDED_HOST}:8500"

@@ -17,7 +17,7 @@ from compat.replay.cli.recordings import UUID, Recording, difference, load
 from compat.replay.cli.runner import run_line
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.testing.local_thread import running_local_server
+from tests.kit.memory_thread import running_local_server
 
 pytestmark = pytest.mark.access_control
 

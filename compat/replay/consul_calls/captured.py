@@ -23,7 +23,7 @@ from typing import Any
 
 from compat.replay.consul_calls.conversation import NO_TIME, CallError, ConsulClient, plain
 from pyconsul.rpc.wire.calls import unpack_all
-from tests.kit.processes import MANAGEMENT, AddressBlock, AgentProcess, agent_at, wait_for
+from tests.kit.processes import MANAGEMENT, AddressBlock, AgentProcess, agent_at, synced_nodes, wait_for
 
 FOLDER = Path(__file__).with_name("captured")
 _TOKENS = " ".join(f'{kind} = "{MANAGEMENT}"' for kind in ("initial_management", "agent", "replication"))
@@ -84,7 +84,7 @@ def servers(name: str, folder: Path, program: Sequence[str]) -> Iterator[list[Ag
 
 
 def _is_ready(agent: AgentProcess) -> bool:
-    is_registered = agent.name in agent.healthy_nodes() & agent.synced_nodes()
+    is_registered = agent.name in agent.healthy_nodes() & synced_nodes(agent)
     return is_registered and b"BEGIN" in agent.request("GET", "/v1/agent/connect/ca/leaf/web").body
 
 

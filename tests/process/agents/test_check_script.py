@@ -21,9 +21,9 @@ from pyconsul.local.check_runner import CheckRunner
 from pyconsul.local.check_script import run_script
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
-from pyconsul.system.clock import seeded_random
 from pyconsul.system.oserrors import exit_text
 from pyconsul.system.processes import living_members, start_child
+from tests.support.seeds import seeded_random
 
 LONG_S = 60.0
 EDITOR = "perl -pi -e" if sys.platform == "darwin" else "sed -i"

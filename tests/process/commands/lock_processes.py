@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pyconsul.testing.local_thread import running_local_server
+from tests.kit.memory_thread import running_local_server
 
 
 @pytest.fixture(scope="module")

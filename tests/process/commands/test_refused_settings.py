@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import run_command
+from tests.kit.processes import run_command
 from tests.unit.cli.conftest import Run
 
 

@@ -23,9 +23,10 @@ from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check, reconnect
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.queries import QueryOptions
 from pyconsul.gossip.timings import Timings
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.version import BUILD_TAG
 from tests.kit.virtual_time import until
+from tests.support.seeds import seeded_random
 
 FAST = Timings(
     probe_interval=0.2,

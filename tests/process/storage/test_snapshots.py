@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.system.clock import seeded_random
 from tests.kit.processes import AgentProcess, wait_for, whole_cluster
+from tests.support.seeds import seeded_random
 
 pytestmark = pytest.mark.storage
 

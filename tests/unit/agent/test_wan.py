@@ -12,9 +12,10 @@ from pyconsul.gossip.pool.config import SERVER_ROLE, GossipConfig
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire.router import WanRouter
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
+from tests.support.seeds import seeded_random
 
 
 async def test_a_failed_wan_join_of_a_server_known_from_lan_gossip_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,8 +23,8 @@ from pyconsul.state.catalog import Catalog
 from pyconsul.state.changes import changed_rows
 from pyconsul.state.derived import SharedWork
 from pyconsul.state.fsm.commands import CoordinateBatch, PreparedQuerySet, Register
-from pyconsul.system.clock import seeded_random
 from tests.kit.memory import MemoryAgent, reply_of
+from tests.support.seeds import seeded_random
 from tests.unit.api.guarded_agent import SomeTokens
 
 READS_ALL = 'node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }'

@@ -71,7 +71,7 @@ from pyconsul.state.archive.state_reader import StateReader
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.state.fsm.state_stream import read_snapshot, write_snapshot
 from pyconsul.state.store import KEYS
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.fair_timers import FairTicker
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
@@ -79,6 +79,7 @@ from pyconsul_cli.migration import agent_probe
 from tests.kit.memory import MemoryAgent
 from tests.support.http2_frames import frame
 from tests.support.https_port import Files
+from tests.support.seeds import seeded_random
 from tests.unit.byte_streams.link import ADDRESS, HOST, PORT, BlockingSocket, Link
 
 Conversation = Callable[[Link, bytes], Awaitable[None]]

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
+from tests.kit.memory_thread import running_local_server
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
 

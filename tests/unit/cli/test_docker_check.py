@@ -9,9 +9,9 @@ import pytest
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
+from tests.kit.memory_thread import running_local_server
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 NETWORKS = "docker/network/v1.0/"

@@ -14,8 +14,8 @@ from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints
 from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS
 from pyconsul.docker_network.services.core import records
 from pyconsul.testing.local_backend import LocalConsensus
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.commands import docker_network_status
+from tests.kit.memory_thread import running_local_server
 
 COMPOSE = {"com.docker.compose.project": "shop"}
 LOCAL = {"Id": "here", "Name": "/here", "State": {"Running": False}}

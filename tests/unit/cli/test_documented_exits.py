@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pyconsul.raft.messages import NORMAL, Entry, HardState
 from pyconsul.storage.raft_storage import RaftStorage
-from pyconsul.testing.local_thread import running_local_server
+from tests.kit.memory_thread import running_local_server
 from tests.unit.cli.conftest import Run
 
 

@@ -11,8 +11,8 @@ import pytest
 
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.hints import TWO_TOKENS
+from tests.kit.memory_thread import running_local_server
 from tests.unit.cli.canned_agent import AtTerminal, Run, one_line
 
 KEYS = "app/a:1\napp/b:2\napple:3\n"

@@ -9,7 +9,7 @@ import pyconsul
 from pyconsul.state.history.pages import VALUE_MAX
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.testing.local_thread import running_local_server
+from tests.kit.memory_thread import running_local_server
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
 

@@ -13,10 +13,10 @@ import pytest
 from pyconsul.client.http import client, json_lists
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
 from pyconsul_cli.output import to_json
+from tests.kit.memory_thread import running_local_server
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 

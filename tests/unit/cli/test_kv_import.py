@@ -14,8 +14,8 @@ from pyconsul.server.capacity.quota import DISK_EXHAUSTED, OVER_QUOTA
 from pyconsul.server.replication.raft_loop import FULL_DISK
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.agent_client import AgentClient
+from tests.kit.memory_thread import running_local_server
 
 
 def entry(key, value=b"x", flags=0, **more):

@@ -19,7 +19,6 @@ from pyconsul.client.client import settings_of
 from pyconsul.client.http.client import Client as HttpClient
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul.testing.memory_server import TestServer, server
 from pyconsul_cli.commands import snapshot
 from pyconsul_cli.migration import by_snapshot
@@ -35,6 +34,7 @@ from pyconsul_cli.migration.diff import (  # fmt: skip
 )
 from pyconsul_cli.migration.replicator import KeyReplicator
 from pyconsul_cli.progress import ProgressLine
+from tests.kit.memory_thread import running_local_server
 from tests.support.paths import ROOT
 from tests.support.procedure import code_in, section
 from tests.unit.cli.canned_agent import Run

@@ -5,9 +5,9 @@ import pytest
 import pyconsul
 from pyconsul.client import txn
 from pyconsul.codec.go_flags import ParsedFlags
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Context, Io
 from pyconsul_cli.migration.live import _print_keys
+from tests.kit.memory_thread import running_local_server
 
 NAME = "x\nforged\r\x1b[2K\x85forged\u2028forged\u202e\n"
 SHOWN = r"x\nforged\r\x1b[2K\u0085forged\u2028forged\u202e\n"

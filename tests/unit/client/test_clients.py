@@ -27,8 +27,8 @@ from pyconsul.client.services import AsyncServices
 from pyconsul.client.txn import TransactionError
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.testing.local_thread import running_local_server
 from pyconsul.testing.memory_server import server
+from tests.kit.memory_thread import running_local_server
 from tests.support.recipes import use_all_recipes
 from tests.support.refusing_port import refusing_port
 

@@ -4,7 +4,7 @@ import pytest
 
 import pyconsul
 from pyconsul.client.locks import command_key
-from pyconsul.testing.local_thread import running_local_server
+from tests.kit.memory_thread import running_local_server
 
 
 @pytest.fixture

@@ -20,9 +20,9 @@ from pyconsul.agent.supervisor import Supervisor
 from pyconsul.api.router import Router
 from pyconsul.codec.utf8 import to_text
 from pyconsul.config.build import load
-from pyconsul.system.clock import seeded_random
 from tests.kit.cluster_host import replace_host
 from tests.kit.virtual_time import until
+from tests.support.seeds import seeded_random
 from tests.unit.costs.budget import Cost, check_budget, counting, deviation
 
 pytestmark = [pytest.mark.gate, pytest.mark.virtual_time]

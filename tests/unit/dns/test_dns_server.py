@@ -19,10 +19,11 @@ from pyconsul.dns.server import LARGE_ANSWERS_MAX, PIPELINED_MAX, DnsServer, Res
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wildcard_udp import IS_SUPPORTED
 from pyconsul.dns.zone import Item, Reply
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import SLICE_SECONDS
 from pyconsul.testing.local_backend import LocalBackend
 from tests.support.faults import raise_once
+from tests.support.seeds import seeded_random
 
 HOST = "127.0.0.1"
 QUESTION = dns.message.make_query("local.node.consul", "A").to_wire()

@@ -16,9 +16,9 @@ from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.server.backend import LookupResult
 from pyconsul.state.fsm.commands import PreparedQuerySet, Register
-from pyconsul.system.clock import seeded_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.local_backend import LocalBackend
+from tests.support.seeds import seeded_random
 from tests.support.set_clock import SetClock
 
 pytestmark = pytest.mark.access_control

@@ -15,8 +15,9 @@ from pyconsul.dns.server import DnsListener
 from pyconsul.docker_network import agent_answers, agent_resolver, host_resolver
 from pyconsul.docker_network.agent_resolver import PATIENCE_SECONDS, AgentResolver, DnsInterface
 from pyconsul.docker_network.host_resolver import TIMEOUT_SECONDS, HostResolver
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from tests.kit.virtual_time import elapsed
+from tests.support.seeds import seeded_random
 
 pytestmark = [pytest.mark.loopback_addresses, pytest.mark.virtual_time]
 

@@ -17,7 +17,8 @@ from pyconsul.docker_network import host_resolver
 from pyconsul.docker_network.agent_resolver import AgentResolver, DnsInterface
 from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.name_server import PAUSES, NameServer
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
+from tests.support.seeds import seeded_random
 
 pytestmark = pytest.mark.loopback_addresses
 

@@ -13,7 +13,7 @@ from pyconsul.gossip.serf_messages import AnySerfMessage, SerfState, decode_serf
 from pyconsul.gossip.stream_codec import StreamDecoder
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN, Timings
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 
 
 def address_of(number: int) -> bytes:

@@ -19,7 +19,7 @@ from pyconsul.gossip.queue import BroadcastQueue, retransmit_limit
 from pyconsul.gossip.snapshot import Recorder, Restored, replay
 from pyconsul.gossip.suspicion import Suspicion, bounds
 from pyconsul.gossip.timings import LAN, WAN
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 
 
 @pytest.mark.parametrize(

@@ -13,8 +13,8 @@ from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.gossip.serf_messages import JoinIntent, LeaveIntent
 from pyconsul.gossip.snapshot import Recorder, Restored, parse_endpoint, replay
 from pyconsul.gossip.timings import LAN
-from pyconsul.system.clock import seeded_random
 from tests.support.memory_files import MemoryFiles
+from tests.support.seeds import seeded_random
 from tests.unit.gossip.harness import Bench, address_of
 
 ROUNDS = 20

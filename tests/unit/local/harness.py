@@ -22,8 +22,9 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
 from pyconsul.storage.files import Files
-from pyconsul.system.clock import Clock, SystemClock, seeded_random
+from pyconsul.system.clock import Clock, SystemClock
 from pyconsul.testing.lone_server import LoneMember
+from tests.support.seeds import seeded_random
 
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", {}, {})
 

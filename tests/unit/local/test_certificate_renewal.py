@@ -12,8 +12,8 @@ from pyconsul.local import leaf_certificates
 from pyconsul.local.leaf_certificates import LeafCertificateCache, until_due
 from pyconsul.model.ca import Certificate
 from pyconsul.rpc.forwarding.ca import ClientCa
-from pyconsul.system.clock import seeded_random
 from pyconsul.testing.memory_server import MovableClock
+from tests.support.seeds import seeded_random
 
 pytestmark = pytest.mark.virtual_time
 

@@ -11,7 +11,7 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.local.check_runner import CheckRunner, Probe, StatusThreshold
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 from tests.unit.local.listening import Serve, listening
 
 

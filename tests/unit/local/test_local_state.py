@@ -7,7 +7,7 @@ from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition, check_rules, cut_output
 from pyconsul.local.state import NODE_MAINTENANCE, LocalState
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 from tests.unit.local.harness import service, state, ttl
 
 

@@ -17,9 +17,10 @@ from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import CRITICAL, PASSING, Node, Service
 from pyconsul.storage.files import Files
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.lone_server import LoneMember
+from tests.support.seeds import seeded_random
 
 MANY = 1000
 NODE = Node("", "here", "127.0.0.1", "dc1")

@@ -17,8 +17,9 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
-from pyconsul.system.clock import Clock, SystemClock, seeded_random
+from pyconsul.system.clock import Clock, SystemClock
 from pyconsul.testing.lone_server import LoneMember
+from tests.support.seeds import seeded_random
 from tests.unit.local.harness import WallClock, planned, state
 
 LAN = {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}

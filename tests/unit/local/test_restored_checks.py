@@ -17,10 +17,11 @@ from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.services import EARLY_RESULTS_SECONDS, LocalServices
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.state.fsm.commands import Register
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.lone_server import LoneMember
 from tests.kit.virtual_time import elapsed
 from tests.releases import layouts
+from tests.support.seeds import seeded_random
 from tests.unit.local.harness import NODE, Replicated, full_disk, service, state, ttl
 
 pytestmark = pytest.mark.virtual_time

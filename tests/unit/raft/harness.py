@@ -21,7 +21,7 @@ from pyconsul.raft.messages import (
     SnapshotMeta,
     VoteReply,
 )
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 
 
 def members(*ids: str, nonvoters: Sequence[str] = ()) -> Configuration:

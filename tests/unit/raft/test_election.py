@@ -14,7 +14,7 @@ from pyconsul.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 from tests.unit.raft.harness import Bench, entry, log_of, members
 
 

@@ -4,7 +4,7 @@ from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, ReadIndexRequest, ReadState, TimeoutNow
 from pyconsul.raft.on_read import ATTEMPTS
 from pyconsul.raft.pending import FollowerReads
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 from tests.unit.raft.harness import Bench, log_of, members
 
 

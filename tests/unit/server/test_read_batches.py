@@ -16,8 +16,9 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.health.own_health import ServerHealth
 from pyconsul.server.replication.read_rounds import WAIT_SECONDS_MAX, ReadRounds
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from tests.kit.virtual_time import until
+from tests.support.seeds import seeded_random
 
 pytestmark = pytest.mark.virtual_time
 

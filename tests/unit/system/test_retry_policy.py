@@ -1,7 +1,7 @@
 """The delays between attempts."""
 
-from pyconsul.system.clock import seeded_random
 from pyconsul.system.retry import RetryPolicy
+from tests.support.seeds import seeded_random
 
 
 def test_the_delay_doubles_up_to_the_cap_however_many_attempts_fail():

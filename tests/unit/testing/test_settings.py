@@ -1,7 +1,8 @@
 """The servers in memory take a configuration."""
 
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_thread import running_in_thread, running_local_server
+from pyconsul.testing.local_thread import running_in_thread
+from tests.kit.memory_thread import running_local_server
 from tests.support.local_api import LocalApi, response_of
 from tests.unit.testing.harness import assert_limit_of_ten_bytes
 

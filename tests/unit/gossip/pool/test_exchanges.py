@@ -16,7 +16,8 @@ from pyconsul.gossip.serf_base import SerfConfig
 from pyconsul.gossip.stream_codec import StreamMessage
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
+from tests.support.seeds import seeded_random
 
 SECURITY = Security(nonce=bytes)
 

@@ -12,11 +12,11 @@ from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.tags import ServerInfo
-from pyconsul.system.clock import seeded_random
 from pyconsul.testing.local_backend import LocalBackend
 from tests.kit.memory import MemoryAgent, Reply
 from tests.support.consul_port import port_of
 from tests.support.permissions_table import with_ids
+from tests.support.seeds import seeded_random
 
 _VOLATILE = re.compile(
     r'[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\dT[\d:.]+Z|(?<="Hash":")[^"]+|([0-9a-f]{2}:){19}..'

@@ -34,12 +34,13 @@ from pyconsul.server.tags import ServerInfo
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.changes.feed import SERVICE
 from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
 from tests.kit.memory import DEFAULT_CONFIG, MANAGEMENT
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
+from tests.support.seeds import seeded_random
 from tests.unit.rpc.consul.grpc_follower import PATH, Follower, asked, changes
 
 pytestmark = pytest.mark.access_control

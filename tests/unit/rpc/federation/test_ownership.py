@@ -13,11 +13,11 @@ from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.store import Store
-from pyconsul.system.clock import seeded_random
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from tests.kit.memory import MemoryAgent
 from tests.support.consul_port import port_of
+from tests.support.seeds import seeded_random
 
 
 class Datacenters(NamedTuple):

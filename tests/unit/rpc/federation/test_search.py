@@ -11,7 +11,7 @@ from pyconsul.model.prepared_query import Failover, PreparedQuery, ServiceQuery,
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.federation.search import RemoteSearch
 from pyconsul.rpc.wire.router import WanRouter
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 
 NODE = {"Node": "n", "Address": "10.0.0.1", "TaggedAddresses": {"wan": "192.0.2.1"}}
 INSTANCE = {"Node": NODE, "Service": {"ID": "web", "Service": "web"}, "Checks": None}

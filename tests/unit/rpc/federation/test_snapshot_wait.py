@@ -11,7 +11,7 @@ from pyconsul.net.dial import Dialer
 from pyconsul.rpc.federation import snapshots
 from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.router import WanRouter
-from pyconsul.system.clock import seeded_random
+from tests.support.seeds import seeded_random
 from tests.unit.rpc.wire.wan_members import server
 
 pytestmark = pytest.mark.virtual_time

@@ -16,10 +16,11 @@ from pyconsul.rpc.forwarding.http_service import HttpService
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.view_service import ViewService
 from pyconsul.server.tags import ServerInfo
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MANAGEMENT, MemoryAgent, Reply
+from tests.support.seeds import seeded_random
 from tests.support.set_clock import SetClock
 
 

@@ -14,8 +14,9 @@ from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer, HttpC
 from pyconsul.rpc.forwarding.http_service import Chunks, HttpService, OnHttpAnswer
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server.tags import ServerInfo
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
+from tests.support.seeds import seeded_random
 
 
 def info(name: str, port: int) -> ServerInfo:

@@ -23,10 +23,10 @@ from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Deferred
 from pyconsul.server.backend import ReadMeta, ReadMode, result_of
-from pyconsul.system.clock import seeded_random
 from pyconsul.system.retry import RetryPolicy
 from tests.kit.memory import MANAGEMENT, Reply, in_progress
 from tests.kit.virtual_time import poll, until
+from tests.support.seeds import seeded_random
 from tests.support.settable_health import SettableHealth
 from tests.unit.rpc.forwarding.client_and_server import Pair, connected
 

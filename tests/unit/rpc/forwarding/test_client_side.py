@@ -13,10 +13,10 @@ from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer
 from pyconsul.rpc.forwarding.http_service import Chunks
 from pyconsul.rpc.forwarding.response_body import ResponseBody
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.system.clock import seeded_random
 from tests.kit.memory import in_progress
 from tests.kit.virtual_time import until
 from tests.support.cycles import freed_without_collector
+from tests.support.seeds import seeded_random
 from tests.unit.rpc.forwarding.fake_server import FakeServer, client_of, forward, info
 
 Start = Callable[[str], Awaitable[FakeServer]]

@@ -10,9 +10,9 @@ from pyconsul.agent.context import Environment
 from pyconsul.agent.open_server import open_server
 from pyconsul.agent.supervisor import Supervisor
 from pyconsul.config.build import load
-from pyconsul.system.clock import seeded_random
 from tests.kit.cluster_host import replace_host
 from tests.kit.virtual_time import elapsed, until
+from tests.support.seeds import seeded_random
 
 pytestmark = [pytest.mark.virtual_time, pytest.mark.consensus]
 

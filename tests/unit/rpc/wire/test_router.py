@@ -22,12 +22,12 @@ from pyconsul.rpc.wire.grpc_status import ABORTED, GrpcStatusError
 from pyconsul.rpc.wire.router import WanRouter, timeout_for
 from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession, YamuxSession
 from pyconsul.server.tags import ServerInfo
-from pyconsul.system.clock import seeded_random
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.local_backend import LocalBackend
 from tests.kit.virtual_time import elapsed
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
+from tests.support.seeds import seeded_random
 from tests.unit.rpc.wire.wan_members import server
 
 
