@@ -10,7 +10,6 @@ from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from itertools import product
 from time import thread_time
-from typing import TYPE_CHECKING
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.gossip.member import ALIVE
@@ -29,10 +28,7 @@ from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import Metric
 from pyconsul.version import CONSUL_API_VERSION
-
-if TYPE_CHECKING:
-    # This import is for types only, because client agents have no consensus server.
-    from pyconsul.server.consensus_server import ConsensusServer
+lazy from pyconsul.server.consensus_server import ConsensusServer
 
 KIBIBYTE = 1024
 SATURATION_SECONDS_MIN = 1.0

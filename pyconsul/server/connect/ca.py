@@ -7,7 +7,8 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from types import ModuleType
+from typing import Any
 
 import msgspec
 
@@ -21,10 +22,6 @@ from pyconsul.state.fsm.commands import AuthoritySet, TombstoneReap
 from pyconsul.system.clock import Clock, GracePeriod, random_uuid
 from pyconsul.system.log import pairs
 from pyconsul.system.work_thread import WorkThread
-
-if TYPE_CHECKING:
-    from types import ModuleType
-
 
 BARRIER = TombstoneReap(0)
 """A log entry that changes nothing, and that servers of every release can read."""

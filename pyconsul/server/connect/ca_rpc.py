@@ -1,7 +1,7 @@
 """The CA on any server: it signs leaf certificates locally, and forwards the rest to the leader."""
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pyconsul.model.ca import Certificate
 from pyconsul.net.rpc import Reply, RpcServer
@@ -10,9 +10,7 @@ from pyconsul.server.connect.ca import CertificateAuthority
 from pyconsul.server.connect.spiffe import SERVICE, Host
 from pyconsul.server.peer_rpc import rpc_methods
 from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks
-
-if TYPE_CHECKING:
-    from pyconsul.server.consensus import Consensus  # Needed only for type annotations.
+lazy from pyconsul.server.consensus import Consensus
 
 
 class ForwardingCa:

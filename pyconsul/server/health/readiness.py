@@ -5,16 +5,13 @@ sentences, or empty if the server is ready. Reading a reason needs no token, so 
 """
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
 from pyconsul.errors import PyconsulError
 from pyconsul.model import server_health
 from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
 from pyconsul.server.peer_rpc import rpc_methods
-
-if TYPE_CHECKING:  # Client agents should not have to load the server's code.
-    from pyconsul.server.consensus_server import ConsensusServer
+lazy from pyconsul.server.consensus_server import ConsensusServer
 
 CONFIRM_SECONDS_MAX = 0.7
 """How long to wait for the leader's confirmation: two round trips of 300 ms.
