@@ -51,8 +51,8 @@ __all__ = [
     "CLOCK", "HTTP_PORT", "LOG_TAIL_LINES", "MANAGEMENT", "POLL_EVERY_S", "PYCONSUL", "AddressBlock", "AgentProcess",
     "Cluster", "Response", "WaitedTooLong", "acl_flags", "agent_at", "call_api", "closing_agents", "command_output",
     "cpu_seconds", "create_certificates", "json_or_none", "memory_bytes", "new_token", "raft_stats", "request",
-    "run_command", "running", "sees", "wait_for", "wait_for_log", "wait_until_healthy", "wan_members",
-    "synced_nodes", "whole_cluster",
+    "run_command", "running", "sees", "synced_nodes", "wait_for", "wait_for_log", "wait_until_healthy", "wan_members",
+    "whole_cluster",
 ]  # fmt: skip
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
