@@ -1,9 +1,11 @@
 """A plugin for pytest: ``--outcomes=FILE`` records which tests ran and which were skipped, for ``completeness.py``.
 
+It also has the seconds that each test took, by which to keep the gate within its time.
 A file beside it, with the suffix ``.failures``, gets the first and last lines of each failure's message.
 """
 
 import json
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
@@ -14,12 +16,14 @@ class _Recorder:
         self._path = path
         self._ran: set[str] = set()
         self._skipped: dict[str, str] = {}
+        self._seconds: defaultdict[str, float] = defaultdict(float)
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if report.skipped:
             self._note_skip(report)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._seconds[report.nodeid] += report.duration
         # Only the marker is strict. A call of pytest.xfail can end a test before it has tried anything, like a skip.
         has_failed_as_expected = report.when == "call" and hasattr(report, "wasxfail") and "xfail" in report.keywords
         if report.skipped and not has_failed_as_expected:
@@ -43,7 +47,8 @@ class _Recorder:
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         markers = {item.nodeid: [marker.name for marker in item.iter_markers()] for item in session.items}
-        self._path.write_text(json.dumps({"collected": markers, "ran": sorted(self._ran), "skipped": self._skipped}))
+        record = {"collected": markers, "ran": sorted(self._ran), "skipped": self._skipped, "seconds": self._seconds}
+        self._path.write_text(json.dumps(record))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
