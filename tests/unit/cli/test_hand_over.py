@@ -299,7 +299,8 @@ def movable(
     old.says("GET /v1/operator/raft/configuration", {"Servers": [{"Node": "old1", "Voter": True}]})
     old.says("GET /v1/kv/", b"No cluster leader", 500)
     old.says("PUT /v1/agent/leave", b"")
-    for path in ("snapshot", "txn", "catalog/deregister", "agent/join/127.0.0.1:8301"):
+    new.says("PUT /v1/txn", {"Results": []})
+    for path in ("snapshot", "catalog/deregister", "agent/join/127.0.0.1:8301"):
         new.says(f"PUT /v1/{path}", b"")
     monkeypatch.setattr(cutover._Cutover, "_transfer_leadership", lambda _: None)
     monkeypatch.setattr(cutover, "GRACE_SECONDS", math.inf)

@@ -67,7 +67,8 @@ def test_kv_import_replaces_a_lone_surrogate_in_a_key_as_consul_does(run, enviro
 
 
 def test_kv_import_writes_a_duplicate_key_by_a_separate_put_in_input_order(run, agent):
-    agent.otherwise = 200, b'{"Results":[]}'
+    agent.otherwise = 200, b"true"
+    agent.says("PUT /v1/txn", {"Results": []})
     assert import_entries(run, agent.environ, list(map(entry, "abcbde")), "-datacenter=dc2")[0] == 0
     assert writes(agent) == [f"PUT /v1/{path}?dc=dc2" for path in ("kv/a", "txn", "kv/b", "txn")]
 
