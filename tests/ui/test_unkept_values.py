@@ -13,7 +13,7 @@ from tests.kit.processes import MANAGEMENT, AgentProcess, call_api
 from tests.ui.accessibility import violations
 from tests.ui.key_changes import fill, prepare, prepare_import, stored
 from tests.ui.seeding import put
-from tests.ui.site_under_test import BrowserTab
+from tests.ui.site_under_test import WAIT_MS, BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
@@ -103,13 +103,16 @@ def test_the_editor_and_the_history_warn_before_a_long_value_is_overwritten(
     expect(page.get_by_role("dialog")).to_contain_text("Only Undo can bring back")
 
 
+@pytest.mark.timeout(900)
 def test_a_deletion_of_33_mib_can_be_undone(tab: BrowserTab, agent: AgentProcess) -> None:
     for number in range(66):
         put(agent, f"back/old/{number}", bytes([number]) * 512 * 1024)
     before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
+    wait_ms = 5 * WAIT_MS  # Moving so many bytes through a browser takes most of the usual wait on an idle machine.
+    page.set_default_timeout(wait_ms)
     prepare(page, "Delete", 66).click()
     page.get_by_role("button", name="Undo").click()
-    expect(page.locator(".toast")).to_contain_text("Restored 66 keys")
+    expect(page.locator(".toast")).to_contain_text("Restored 66 keys", timeout=wait_ms)
     assert (stored(agent) == before) is True  # pytest would compare the bytes one by one
 
 
