@@ -41,15 +41,15 @@ class Declaration(msgspec.Struct, frozen=True, kw_only=True):
     is_abortable: bool = False
     """Whether this long read is cancelled when the client half-closes its connection, as a browser does to abort."""
 
+    media_type: str = "application/json"
+    """The content type of a successful response."""
+
     # The remaining fields only describe the endpoint, for OpenAPI.
 
     summary: str = ""
 
     response_schema: Schema | None = None
     """The schema of a successful response, or None if it has no body."""
-
-    media_type: str = "application/json"
-    """The content type of a successful response."""
 
     text: bool = False
     """Whether the response may be plain text."""
