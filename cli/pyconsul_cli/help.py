@@ -10,8 +10,8 @@ from pyconsul_cli.terminal import WIDTH_MAX, wrap
 PROGRAM = "pyconsul"
 FIRST_STEP = f"""\
 To try it out, start a server in memory, and use it from a second terminal:
-    {PROGRAM} agent -dev
-    {PROGRAM} kv put greeting hello
+  {PROGRAM} agent -dev
+  {PROGRAM} kv put greeting hello
 
 "{PROGRAM} COMMAND -h" explains a command.
 The manual is in pyconsul's source, and begins at docs/README.md.
