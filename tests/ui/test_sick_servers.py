@@ -12,7 +12,7 @@ from tests.ui.accessibility import look_at
 from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
-pytestmark = [pytest.mark.gate, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 STALLED = "this server's disk is stalled"
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, call_api, sees, wait_for, whole_cluster
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.slow
 
 
 def known_servers(client: AgentProcess) -> int:

@@ -41,7 +41,7 @@ def test_terminating_signal_leaves_no_temporary_file_and_stays_ignored_if_the_ca
     assert done.returncode == code and b"Traceback" not in done.stderr
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(("interval", "code"), [("0", 128 + signal.SIGTERM), ("1h", 0)])
 def test_snapshot_agent_ends_soon_after_sigterm_although_its_bucket_does_not_answer(interval: str, code: int) -> None:
     """boto3 waits for a minute on each attempt of an upload, and Python does not exit before boto3's threads."""

@@ -62,7 +62,7 @@ def hanging_job(page: Procedure) -> Iterator[None]:
     "shell",
     [
         pytest.param("plain", marks=pytest.mark.gate),
-        pytest.param("use.sh", marks=pytest.mark.gate),
+        pytest.param("use.sh", marks=pytest.mark.slow),
         pytest.param("secured host", marks=pytest.mark.explore),
     ],
 )

@@ -81,7 +81,6 @@ def test_a_partition_of_half_a_minute_heals(tmp_path: Path) -> None:
         assert sum(name in listed for name in NAMES) == 3, json.dumps(listed)
 
 
-@pytest.mark.gate
 @pytest.mark.slow
 def test_hosts_that_all_lost_power_while_one_was_cut_off_find_each_other(tmp_path: Path) -> None:
     """Joined by hand once, as in the tutorial: nothing but what the agents wrote down tells them whom to look for."""

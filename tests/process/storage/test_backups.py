@@ -93,7 +93,7 @@ def test_a_snapshot_agent_can_be_stopped_after_its_agent_is_gone(tmp_path: Path)
         assert process.returncode == 0
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.access_control
 @pytest.mark.parametrize("is_known", [True, False], ids=["lacks acl:write", "unknown"])
 def test_a_snapshot_agent_with_a_refused_token_ends_and_leaves_the_lock_to_its_standby(

@@ -142,7 +142,7 @@ READS = (*TARGETS, *CALLS, *NAMES, *QUERIES.values())
 
 
 @pytest.mark.access_control
-@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(seed, marks=pytest.mark.gate) for seed in range(3, 12))])
+@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, 12))])
 async def test_an_updated_list_equals_a_fresh_one(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also with limited tokens, changed rules, restores, forgotten changes, and writes between the steps of a read."""
     random, site = Random(seed), Site()
