@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_co
 RESTRICTS = re.compile('"(Deny|DENY|Read|READ)"')
 
 
-@pytest.mark.parametrize("generated", [pytest.param(80, marks=pytest.mark.gate), 400])
+@pytest.mark.parametrize("generated", [80, 400])
 @pytest.mark.parametrize("default", ["deny", "allow"])
 def test_acl_policies_are_validated_like_in_consul_and_never_grant_more(
     start: Callable[..., AgentProcess], default: str, generated: int

@@ -131,7 +131,6 @@ def save_and_restore(links: RealLinks, transport: Transport, agent: AgentProcess
     assert agent.kv_get("large", f"dc={datacenter}") == VALUE
 
 
-@pytest.mark.gate
 def test_emulated_link_enforces_its_mtu_bandwidth_and_latency(links: RealLinks) -> None:
     """Only lower bounds of time, which hold on a busy machine, too."""
     data = VALUE * 10
@@ -176,7 +175,6 @@ def test_federation_with_consul_replicates_acls_and_forwards_in_both_directions(
 
 
 @pytest.mark.parametrize("is_real", [True, False], ids=["Consul's", "pyconsul's"])
-@pytest.mark.gate
 def test_client_agent_forwards_large_requests_streams_and_snapshots(
     links: RealLinks, transport: Transport, consul: str, tmp_path: Path, is_real: bool
 ) -> None:
@@ -201,7 +199,6 @@ def test_client_agent_forwards_large_requests_streams_and_snapshots(
         save_and_restore(links, transport, agent)
 
 
-@pytest.mark.gate
 def test_large_kv_change_events_reach_the_python_client_through_a_client_agent(
     links: RealLinks, transport: Transport, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -224,7 +221,6 @@ def test_large_kv_change_events_reach_the_python_client_through_a_client_agent(
 
 
 @pytest.mark.consensus
-@pytest.mark.gate
 def test_a_new_server_installs_a_snapshot_and_forwards_to_the_leader(
     links: RealLinks, transport: Transport, tmp_path: Path
 ) -> None:
@@ -255,7 +251,6 @@ def test_a_new_server_installs_a_snapshot_and_forwards_to_the_leader(
 
 
 @pytest.mark.consensus
-@pytest.mark.gate
 def test_large_writes_that_fill_the_leaders_link_cause_no_election(transport: Transport, tmp_path: Path) -> None:
     def write(agent: AgentProcess) -> int:
         return agent.request("PUT", "/v1/kv/large", 5 * VALUE, 60).status
