@@ -1,4 +1,7 @@
-"""The one rule for which service instances discovery offers. The Python client shares it, so it imports nothing."""
+"""Which service instances discovery offers. The Python client and the commands share this, so it imports nothing."""
+
+EVERYWHERE = "pyconsul-everywhere"
+"""The key of the metadata that marks an instance which is registered at several agents, and is offered only once."""
 
 
 def is_healthy(statuses: list[str], only_passing: bool) -> bool:

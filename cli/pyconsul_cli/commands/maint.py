@@ -1,9 +1,10 @@
 """The ``pyconsul maint`` command, which shows or switches the maintenance mode of a node or service instance."""
 
+from pyconsul.client.http.redirects import require_clean
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
+from pyconsul.model.healthy import EVERYWHERE
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 lazy from pyconsul.client.http.client import Client
-lazy from pyconsul.client.services import EVERYWHERE
 
 NODE_CHECK = "_node_maintenance"
 SERVICE_CHECK = "_service_maintenance:"
@@ -26,11 +27,13 @@ def run(context: Context) -> int:
     kind = "service" if service else "node"
     path = f"/v1/agent/service/maintenance/{service}" if service else "/v1/agent/maintenance"
     with failing(f"Error {'enabling' if enable else 'disabling'} {kind} maintenance"):
+        require_clean(path)
+        is_everywhere = bool(service) and _is_everywhere(client, service)
         client.put(path, query)
     state = "enabled" if enable else "disabled"
     if service:
         context.out(f'Service maintenance is now {state} for "{service}"')
-        if _is_everywhere(client, service):
+        if is_everywhere:
             context.err("Warning: this instance is registered at other agents too. Repeat the command at each of them")
     else:
         context.out(f"Node maintenance is now {state}")
@@ -39,9 +42,8 @@ def run(context: Context) -> int:
 
 def _is_everywhere(client: Client, service: str) -> bool:
     """Whether the instance was registered at several agents, each of which has its own maintenance mode."""
-    with failing("Error reading the service"):
-        response = client.request("GET", f"/v1/agent/service/{service}")
-        return response.status == 200 and EVERYWHERE in (response.json_object().get("Meta") or {})
+    response = client.request("GET", f"/v1/agent/service/{service}")
+    return response.status == 200 and EVERYWHERE in (response.json_object().get("Meta") or {})
 
 
 def _show(context: Context, client: Client) -> int:

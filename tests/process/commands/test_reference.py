@@ -56,3 +56,13 @@ def test_the_members_command_imports_no_heavy_modules() -> None:
     )
     heavy = {"asyncio", "aiohttp", "uvloop", "msgspec", "dataclasses", "typing", "http.client", "ssl", "re", "json"}
     assert heavy & set(done.stdout.split()) == set()
+
+
+def test_maintenance_of_an_instance_does_not_load_the_python_client(agent) -> None:
+    agent.says("GET /v1/agent/service/web", {"Meta": {}})
+    agent.says("PUT /v1/agent/service/maintenance/web", b"")
+    program = (
+        "import sys; from pyconsul_cli.main import main; "
+        f"assert main(['maint', '-enable', '-service=web'], environ={agent.environ}) == 0; print(*sys.modules)"
+    )
+    assert "pyconsul.client.requests" not in subprocess.check_output([sys.executable, "-c", program], text=True).split()

@@ -7,7 +7,7 @@ import pytest
 
 import pyconsul
 from pyconsul.client.http.client import Answer
-from pyconsul.client.services import EVERYWHERE
+from pyconsul.model.healthy import EVERYWHERE
 from tests.kit.memory import MemoryAgent
 from tests.kit.virtual_time import elapsed
 from tests.unit.client.memory_transport import MemoryTransport
