@@ -137,8 +137,31 @@ def test_a_write_of_keys_fails_unless_the_answer_is_one_that_agents_give(
     perform: Perform, agent: CannedAgent, write: str, body: bytes
 ) -> None:
     agent.otherwise = 200, body
-    with pytest.raises(pyconsul.AnswerError, match=r"neither true nor false|not that of a transaction"):
+    with pytest.raises(pyconsul.AnswerError, match=r"neither true nor false|no object with the field Results"):
         perform(WRITES[write])
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "/v1/agent/service/register",
+        "/v1/agent/check/update/service:shop",
+        "/v1/agent/maintenance",
+        "/v1/agent/reload",
+        "/v1/agent/token/default",
+        "/v1/session/create",
+        "/v1/undo/a",
+    ],
+)
+def test_a_proxys_json_counts_as_no_write(send: Send, agent: CannedAgent, path: str) -> None:
+    agent.otherwise = 200, b'{"sign_in": true}'
+    with pytest.raises(pyconsul.AnswerError, match="is this an agent's HTTP address"):
+        send("PUT", path)
+
+
+def test_an_agents_decision_about_a_connection_is_accepted(send: Send, agent: CannedAgent) -> None:
+    agent.otherwise = 200, b'{"Authorized": true}'
+    assert send("POST", "/v1/agent/connect/authorize") == b'{"Authorized": true}'
 
 
 def test_a_redirected_write_fails_at_once(send: Send, agent: CannedAgent) -> None:
