@@ -97,7 +97,7 @@ def test_screenshots_of_the_pages_are_saved_in_each_theme_and_width(browser: Any
                 expect(page.get_by_role("region", name="Damaged")).to_be_visible()
             elif name == "overview":
                 expect(page.get_by_text("2 damages").first).to_be_visible()
-            if name.startswith("folder"):
+            if name in ("folder", "folder-of-many"):
                 expect(page.locator(".table-body .numeric").first).to_contain_text("B")  # sizes come after names
             take(name, whole=name not in ("folder-of-many", "nodes"))
         page = site.open("dc1/docker")
