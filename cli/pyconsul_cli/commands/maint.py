@@ -27,7 +27,7 @@ def run(context: Context) -> int:
     kind = "service" if service else "node"
     path = f"/v1/agent/service/maintenance/{service}" if service else "/v1/agent/maintenance"
     with failing(f"Error {'enabling' if enable else 'disabling'} {kind} maintenance"):
-        require_clean(path)
+        require_clean(path)  # Before the read, which would be redirected to another instance.
         is_everywhere = bool(service) and _is_everywhere(client, service)
         client.put(path, query)
     state = "enabled" if enable else "disabled"
